@@ -151,6 +151,29 @@ fn planted_bugs_of_reads_are_noticed() {
     ]);
 }
 
+#[ignore = "a bug on purpose, for the whole process: see the crate `fault_injection`"]
+#[test]
+fn planted_bugs_of_checkpoints_are_caught() {
+    assert_noticed(&[
+        (
+            "h110",
+            "maintenance::on_disk::replicas::all_processes_resume_when_one_has_failed",
+        ),
+        (
+            "h111",
+            "maintenance::on_disk::replicas::a_checkpoint_stays_until_all_processes_have_written_the_next",
+        ),
+        (
+            "h112",
+            "maintenance::on_disk::the_checkpoint_of_another_environment_is_not_used",
+        ),
+        (
+            "h116",
+            "maintenance::on_disk::replicas::all_processes_resume_when_one_has_failed",
+        ),
+    ]);
+}
+
 /// Each pair is a bug and the test that must fail with it.
 fn assert_noticed(bugs: &[(&str, &str)]) {
     let passes = |test: &str, bug: Option<&str>| {

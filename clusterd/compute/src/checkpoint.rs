@@ -9,13 +9,22 @@ mod format;
 
 use crate::data::types::T;
 use crate::trace::registry::CapturedTrace;
-pub use capture::{Capture, CaptureReply};
+pub use capture::{Capture, CaptureSink};
 pub use format::CheckpointWriter;
 use plan::Dataflow;
+use plan::libraries::Library;
+use protocol::checkpoints::CheckpointSummary;
 use repr::GlobalId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Checkpoints of another version are not used. It must be raised with any change of the bytes that a plan
+/// keeps: of the number, order and layout of its traces, of sort keys, or of the worker that has a row. The
+/// golden checkpoint in `tests/data` shows such changes.
+pub const STATE_VERSION: u32 = 1;
+
+/// One process's share of a checkpoint.
+///
 /// The traces have the effects of exactly those changes of the tables that are not after `time`.
 #[derive(Default)]
 pub struct Checkpoint {
@@ -27,8 +36,12 @@ pub struct Checkpoint {
 struct DataflowState<Trace> {
     hash: u64,
     imports: Vec<GlobalId>,
-    /// Its exports can be read from this time on.
-    since: T,
+    /// The time from which its exports can be read, or why it cannot resume.
+    since: Result<T, String>,
+    /// The versions of those that it uses.
+    libraries: BTreeMap<Library, String>,
+    /// See [`crate::trace::registry::TraceRegistry::note_failed_operand`].
+    has_failed_operands: bool,
     /// The traces of each worker.
     workers: Vec<Vec<Trace>>,
 }
@@ -37,8 +50,8 @@ struct DataflowState<Trace> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckpointMember {
     pub id: GlobalId,
-    /// Order of creation within the process.
-    pub(crate) number: u64,
+    /// Its number in timely.
+    pub(crate) dataflow: usize,
     /// Grows with each write to its tables, and with time if it has a temporal filter.
     pub(crate) changed_before: T,
 }
@@ -56,11 +69,14 @@ pub enum RebuildReason {
     NotAdmitted,
     #[error("the changes since its checkpoint are not available: {0}")]
     NoHistory(String),
+    #[error("{0}")]
+    Unusable(String),
 }
 
 /// The start of a resumed dataflow.
 pub struct Resume {
     pub time: T,
+    pub has_failed_operands: bool,
     pub workers: Vec<Vec<CapturedTrace>>,
 }
 
@@ -79,6 +95,24 @@ impl Checkpoint {
     pub fn dataflows(&self) -> impl Iterator<Item = GlobalId> {
         self.dataflows.keys().copied()
     }
+
+    pub fn summary(&self) -> CheckpointSummary {
+        self.dataflows
+            .iter()
+            .map(|(id, state)| (*id, state.since.clone()))
+            .collect()
+    }
+
+    /// Lets only those dataflows resume that can in another process, too.
+    pub fn restrict_to(&mut self, other: &CheckpointSummary) {
+        self.dataflows.retain(|id, _| other.contains_key(id));
+        for (id, state) in &mut self.dataflows {
+            state.since = state
+                .since
+                .clone()
+                .and_then(|own| Ok(own.max(other[id].clone()?)));
+        }
+    }
 }
 
 impl Resumption {
@@ -89,39 +123,42 @@ impl Resumption {
         }
     }
 
-    /// Takes the traces of a dataflow that is being created, if the checkpoint has any. `open_inputs` gets
-    /// the checkpoint's time.
-    pub fn take<Inputs>(
-        &mut self,
+    pub fn time(&self) -> T {
+        self.checkpoint.time
+    }
+
+    /// Whether the traces of a dataflow that is being created fit it, if the checkpoint has any.
+    pub fn check(
+        &self,
         id: GlobalId,
         hash: u64,
         dataflow: &Dataflow,
-        open_inputs: impl FnOnce(T) -> Result<Inputs, RebuildReason>,
-    ) -> Option<Result<(Resume, Inputs), RebuildReason>> {
-        self.resumed.remove(&id);
-        let (time, state) = (self.checkpoint.time, self.checkpoint.dataflows.remove(&id)?);
-        let inputs = if state.hash != hash || !dataflow.indexes.keys().eq(&state.imports) {
-            Err(RebuildReason::OtherPlan)
-        } else if !state
+    ) -> Option<Result<(), RebuildReason>> {
+        let state = self.checkpoint.dataflows.get(&id)?;
+        let is_same = (state.hash == hash || fault_injection::is("h117"))
+            && dataflow.indexes.keys().eq(&state.imports);
+        let has_imports = state
             .imports
             .iter()
-            .all(|import| self.resumed.contains(import))
-        {
-            Err(RebuildReason::ImportRebuilt)
-        } else if dataflow.as_of < Some(state.since) {
-            Err(RebuildReason::Compacted)
-        } else {
-            open_inputs(time)
-        };
-        self.resumed.extend(inputs.is_ok().then_some(id));
-        Some(inputs.map(|inputs| {
-            (
-                Resume {
-                    time,
-                    workers: state.workers,
-                },
-                inputs,
-            )
-        }))
+            .all(|import| self.resumed.contains(import));
+        Some(match &state.since {
+            _ if !is_same => Err(RebuildReason::OtherPlan),
+            _ if !has_imports => Err(RebuildReason::ImportRebuilt),
+            Err(reason) => Err(RebuildReason::Unusable(reason.clone())),
+            Ok(since) if dataflow.as_of < Some(*since) => Err(RebuildReason::Compacted),
+            Ok(_) => Ok(()),
+        })
+    }
+
+    /// Removes the traces of a dataflow that is being created, and returns them if it resumes.
+    pub fn take(&mut self, id: GlobalId, resumes: bool) -> Option<Resume> {
+        self.resumed.remove(&id);
+        let state = self.checkpoint.dataflows.remove(&id).filter(|_| resumes)?;
+        self.resumed.insert(id);
+        Some(Resume {
+            time: self.time(),
+            has_failed_operands: state.has_failed_operands,
+            workers: state.workers,
+        })
     }
 }

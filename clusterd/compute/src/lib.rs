@@ -68,7 +68,7 @@ mod trace;
 mod worker;
 
 pub use account::{DataflowUse, to_give_up};
-pub use checkpoint::{Checkpoint, CheckpointMember, CheckpointWriter, RebuildReason};
+pub use checkpoint::{Checkpoint, CheckpointMember, CheckpointWriter, STATE_VERSION};
 pub use config::{ProcessConfig, ReplicaConfig, ResponseSink};
 pub use data::shape::Shape;
 pub use feed::{

@@ -2,10 +2,11 @@
 
 use crate::account::DataflowUse;
 use crate::checkpoint::{
-    Capture, CaptureReply, Checkpoint, CheckpointMember, RebuildReason, Resume, Resumption,
+    Capture, CaptureSink, Checkpoint, CheckpointMember, RebuildReason, Resume, Resumption,
 };
 use crate::config::{MEMORY_BYTES, ProcessConfig, ReplicaConfig, ResponseSink};
 use crate::data::shape::{SHAPE, Shape};
+use crate::data::types::T;
 use crate::feed::{FeedError, TableChanges, TableFeed, TableSnapshot};
 use crate::mailbox::{DataflowLiveness, Mailboxes, Order, RoutedCommand, Shortage, Snapshots};
 use crate::measure::{self, Measurement};
@@ -17,13 +18,14 @@ use crate::trace::budget::Backpressure;
 use crate::trace::exert::worker_config;
 use crate::worker::{WorkerShared, spawn_workers};
 use host::{Clock, Spawn, ThreadHandle};
+use protocol::checkpoints::CheckpointId;
 use protocol::compute::{Command, Numbered, Peek, PeekId, Refusal};
 use protocol::instance::{BuildPolicy, ProcessOrder, Splits};
 use repr::{GlobalId, ShardId, SqlError, SqlState};
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 /// Number of commands given to all replicas of this process.
 static COMMANDS: AtomicU64 = AtomicU64::new(0);
@@ -70,6 +72,7 @@ impl Replica {
             uses: (0..workers).map(|_| Mutex::default()).collect(),
             given_up: Mutex::default(),
             checkpoint_members: Mutex::default(),
+            wants_members: true.into(),
             busy_ns: AtomicU64::new(0),
             config,
             process,
@@ -86,7 +89,7 @@ impl Replica {
             feed,
             threads: Mutex::new(threads),
             shards: Mutex::default(),
-            upper: AtomicU64::new(0),
+            capture_sink: OnceLock::new(),
             resumption: Mutex::default(),
             resumes: Mutex::default(),
         });
@@ -113,11 +116,10 @@ struct Inner {
     threads: Mutex<Vec<ThreadHandle>>,
     /// Shards that any dataflow has read.
     shards: Mutex<BTreeSet<ShardId>>,
-    /// Of the last commit.
-    upper: AtomicU64,
+    capture_sink: OnceLock<CaptureSink>,
     resumption: Mutex<Resumption>,
     /// See [`ReplicaHandle::take_resumes`].
-    resumes: Mutex<Vec<(GlobalId, Result<(), RebuildReason>)>>,
+    resumes: Mutex<Vec<(GlobalId, Result<(), String>)>>,
 }
 
 impl ReplicaHandle {
@@ -140,6 +142,7 @@ impl ReplicaHandle {
                 numbered,
                 policy,
                 splits: Splits::new(),
+                resume: None,
             },
             None,
         );
@@ -147,56 +150,103 @@ impl ReplicaHandle {
 
     /// Carries out an order of process 0. `veto`: why this process must not compute the dataflow
     /// that the order creates.
-    pub fn obey(&self, order: ProcessOrder, veto: Option<SqlError>) {
+    pub fn obey(&self, mut order: ProcessOrder, veto: Option<SqlError>) {
         let shared = &self.inner.shared;
-        let (numbered, policy, mut splits) = match order {
+
+        let turn = shared.mailboxes.turn();
+        let (resume, snapshots) = self.open_inputs(&mut order, veto);
+        (shared.process.forward)(&order);
+        let workers = self.inner.shape.workers;
+        turn.order(&match order {
             ProcessOrder::Command {
                 numbered,
                 policy,
                 splits,
-            } => (numbered, policy, splits),
-            ProcessOrder::Fail(failure) => return shared.order_failure(failure),
+                resume: _,
+            } => Order::Command(Arc::new(RoutedCommand {
+                numbered,
+                snapshots,
+                number: COMMANDS.fetch_add(1, Ordering::Relaxed),
+                policy,
+                splits,
+                resume,
+                wanted: DataflowLiveness::by(workers),
+            })),
+            ProcessOrder::Fail(failure) => Order::Fail(Arc::new(failure)),
+            ProcessOrder::Capture(id, members) => Order::Capture(Arc::new(Capture::new(
+                id,
+                members,
+                workers,
+                self.inner.capture_sink.get().cloned(),
+            ))),
+        });
+    }
+
+    /// The traces and the tables of the dataflow that the order creates. Process 0 adds its decisions to
+    /// the order.
+    fn open_inputs(
+        &self,
+        order: &mut ProcessOrder,
+        veto: Option<SqlError>,
+    ) -> (Option<Resume>, Result<Snapshots, SqlError>) {
+        let ProcessOrder::Command {
+            numbered,
+            policy,
+            splits,
+            resume: outcome,
+        } = order
+        else {
+            return (None, Ok(Snapshots::new()));
         };
-        let turn = shared.mailboxes.turn();
-        let (resume, changes) = self.resume(&numbered.command, &policy).unzip();
-        let snapshots = if let Some(changes) = changes {
-            Ok(changes)
-        } else if let Command::CreateDataflow { dataflow, .. } = &numbered.command
-            && !matches!(policy, BuildPolicy::Refused(_))
-        {
-            veto.map_or_else(|| self.snapshots(dataflow), Err)
-        } else {
-            Ok(Snapshots::new())
+        let mut resumption = lock(&self.inner.resumption);
+        if numbered.command == Command::InitializationComplete {
+            *resumption = Resumption::default();
+        }
+        let Command::CreateDataflow { id, hash, dataflow } = &numbered.command else {
+            return (None, Ok(Snapshots::new()));
         };
-        if shared.process.index == 0 {
+        let is_first = self.inner.shared.process.index == 0;
+        if is_first && let Some(fits) = resumption.check(*id, *hash, dataflow) {
+            let may_resume =
+                fits.and_then(|()| self.may_resume(dataflow, resumption.time(), policy));
+            *outcome = Some(may_resume.map_err(|reason| reason.to_string()));
+        }
+        lock(&self.inner.resumes).extend(outcome.clone().map(|outcome| (*id, outcome)));
+        let resume = resumption.take(*id, *outcome == Some(Ok(())));
+        let snapshots = match (veto, &resume) {
+            _ if matches!(policy, BuildPolicy::Refused(_)) => Ok(Snapshots::new()),
+            (Some(veto), _) => Err(veto),
+            (None, Some(resume)) => self
+                .changes(dataflow, resume.time)
+                .map_err(|error| not_readable(&error)),
+            (None, None) => self.snapshots(dataflow),
+        };
+        if is_first {
             let Shape { processes, workers } = self.inner.shape;
             for (shard, snapshot) in snapshots.iter().flatten() {
                 splits.insert(*shard, snapshot.splits(processes * workers));
             }
         }
-        let order = ProcessOrder::Command {
-            numbered,
-            policy,
-            splits,
-        };
-        (shared.process.forward)(&order);
-        let ProcessOrder::Command {
-            numbered,
-            policy,
-            splits,
-        } = order
-        else {
-            unreachable!("it was built as a command");
-        };
-        turn.order(&Order::Command(Arc::new(RoutedCommand {
-            numbered,
-            snapshots,
-            number: COMMANDS.fetch_add(1, Ordering::Relaxed),
-            policy,
-            splits,
-            resume,
-            wanted: DataflowLiveness::by(self.inner.shape.workers),
-        })));
+        (resume, snapshots)
+    }
+
+    fn may_resume(
+        &self,
+        dataflow: &plan::Dataflow,
+        time: T,
+        policy: &BuildPolicy,
+    ) -> Result<(), RebuildReason> {
+        if *policy != BuildPolicy::Free {
+            return Err(RebuildReason::NotAdmitted);
+        }
+        self.changes(dataflow, time)
+            .map(drop)
+            .map_err(|error| RebuildReason::NoHistory(error.to_string()))
+    }
+
+    fn changes(&self, dataflow: &plan::Dataflow, after: T) -> Result<Snapshots, FeedError> {
+        let after = after - u64::from(fault_injection::is("h108"));
+        self.open_tables(dataflow, |shard| self.inner.feed.changes(shard, after))
     }
 
     fn snapshots(&self, dataflow: &plan::Dataflow) -> Result<Snapshots, SqlError> {
@@ -223,56 +273,38 @@ impl ReplicaHandle {
         Ok(snapshots)
     }
 
-    /// The traces and the later changes of the dataflow that the command creates, if it can resume.
-    fn resume(&self, command: &Command, policy: &BuildPolicy) -> Option<(Resume, Snapshots)> {
-        let mut resumption = lock(&self.inner.resumption);
-        if *command == Command::InitializationComplete {
-            *resumption = Resumption::default();
-        }
-        let Command::CreateDataflow { id, hash, dataflow } = command else {
-            return None;
-        };
-        let outcome = resumption.take(*id, *hash, dataflow, |time| {
-            if !matches!(policy, BuildPolicy::Free) {
-                return Err(RebuildReason::NotAdmitted);
-            }
-            let after = time - u64::from(fault_injection::is("h108"));
-            let changes = self.open_tables(dataflow, |shard| self.inner.feed.changes(shard, after));
-            changes.map_err(|error| RebuildReason::NoHistory(error.to_string()))
-        })?;
-        lock(&self.inner.resumes).push((*id, outcome.as_ref().map(drop).map_err(Clone::clone)));
-        outcome.ok()
-    }
-
     /// Has the dataflows that the first leader creates resume from this checkpoint, where they can. It must
-    /// be called before any is created, and the replica must have one process and storage.
+    /// be called before any is created, on all processes with their shares of the same one.
     pub fn resume_from(&self, checkpoint: Checkpoint) {
         *lock(&self.inner.resumption) = Resumption::new(checkpoint);
     }
 
     /// The checkpoint's dataflows that were created since the last call, and whether each has
     /// resumed.
-    pub fn take_resumes(&self) -> Vec<(GlobalId, Result<(), RebuildReason>)> {
+    pub fn take_resumes(&self) -> Vec<(GlobalId, Result<(), String>)> {
         std::mem::take(&mut *lock(&self.inner.resumes))
     }
 
     /// The dataflows that a checkpoint should have; `None` if that is not known yet. An equal result means
-    /// that none of them has changed.
+    /// that none of them has changed. It is from shortly after the previous call.
     pub fn checkpoint_members(&self) -> Option<Vec<CheckpointMember>> {
+        self.inner
+            .shared
+            .wants_members
+            .store(true, Ordering::Relaxed);
         lock(&self.inner.shared.checkpoint_members).clone()
     }
 
-    /// Captures the traces of these dataflows as of the last commit, whose time it returns. A capture in
-    /// progress is given up.
-    pub fn capture(&self, members: Vec<CheckpointMember>, reply: CaptureReply) -> repr::Timestamp {
-        let order = Order::Capture(Arc::new(Capture::new(
-            members,
-            self.inner.shape.workers,
-            reply,
-        )));
-        let turn = self.inner.shared.mailboxes.turn();
-        turn.order(&order);
-        self.inner.upper.load(Ordering::Relaxed).saturating_sub(1)
+    /// Sets the receiver of this process's shares of checkpoints. The first one stays.
+    pub fn set_capture_sink(&self, sink: CaptureSink) {
+        self.inner.capture_sink.get_or_init(|| sink);
+    }
+
+    /// On process 0: has all capture the traces of these dataflows, as of the last commit or later. A
+    /// capture in progress is given up.
+    pub fn capture(&self, id: CheckpointId, members: &[CheckpointMember]) {
+        let members = members.iter().map(|member| (member.id, member.dataflow));
+        self.obey(ProcessOrder::Capture(id, members.collect()), None);
     }
 
     pub(crate) fn shards_read(&self) -> BTreeSet<ShardId> {
@@ -287,7 +319,6 @@ impl ReplicaHandle {
     pub fn commit(&self, changes: TableChanges) {
         let turn = self.inner.shared.mailboxes.turn();
         let TableChanges { upper, mut writes } = changes;
-        self.inner.upper.fetch_max(upper, Ordering::Relaxed);
         let read = lock(&self.inner.shards);
         // A dataflow created later starts from a snapshot that contains the other writes.
         writes.retain(|write| read.contains(&write.shard));

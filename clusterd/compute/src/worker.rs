@@ -26,6 +26,7 @@
 //! round may block: that would stop all dataflows and reads of this worker.
 
 mod active;
+mod capture;
 mod catch_up;
 mod checkpoints;
 mod commands;
@@ -66,7 +67,7 @@ use protocol::instance::{DataflowFailure, ProcessOrder};
 use repr::GlobalId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 use std::task::Waker;
 use std::time::Duration;
@@ -94,6 +95,8 @@ pub struct WorkerShared {
     pub given_up: Mutex<Vec<(DataflowUse, String)>>,
     /// `None` until the first dataflows have been created, and the resumed ones have caught up.
     pub checkpoint_members: Mutex<Option<Vec<CheckpointMember>>>,
+    /// Whether they have been read since they were listed.
+    pub wants_members: AtomicBool,
     pub busy_ns: AtomicU64,
 }
 
@@ -154,7 +157,7 @@ pub struct ComputeWorker {
     pace: Pace,
     /// Whether inputs may have changes to feed, or a later time.
     needs_feed: bool,
-    capturing: Option<checkpoints::Capturing>,
+    captures: capture::Captures,
     /// Whether any leader has created all its dataflows.
     is_initialized: bool,
     is_halted: bool,
@@ -208,6 +211,7 @@ impl ComputeWorker {
         ComputeWorker {
             event_log: EventLog::new(&timely),
             peers: (shared.process.processes > 1).then(|| peers::Peers::new(&timely)),
+            captures: capture::Captures::new(&timely),
             timely,
             local_index,
             peeks: peeks::Peeks::new(shared.config.peeks_max),
@@ -229,7 +233,6 @@ impl ComputeWorker {
             ),
             pace,
             needs_feed: false,
-            capturing: None,
             is_initialized: false,
             is_halted: false,
         }

@@ -770,6 +770,11 @@ fn planted_bugs_are_caught() {
             "h109",
             large_groups::heads_are_refilled_until_a_group_is_empty,
         ),
+        ("h113", checkpoints::importers_resume_with_their_exporters),
+        (
+            "h117",
+            checkpoints::in_doubt_a_dataflow_is_built_from_its_tables,
+        ),
         ("h25", replicas_agree_at_every_time),
         ("h100", disk::a_damaged_block_ends_the_dataflow),
         (

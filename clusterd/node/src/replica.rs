@@ -9,18 +9,23 @@ mod health;
 pub mod instance;
 pub mod memory;
 pub mod process;
+mod single;
 pub mod view_space;
 
 use crate::env::Env;
 use arc_swap::ArcSwapOption;
 use catalog::Cluster;
-use compute::{ProcessConfig, Shape};
+use checkpoints::copy::Offer;
+use checkpoints::{CheckpointStore, OpenCheckpoints};
+use compute::{Link, ProcessConfig, Shape};
 use health::Health;
-use host::Host;
+use host::{Host, TaskHandle};
 use instance::Supervisor;
 use memory::{BuildAdmission, NodeMemory};
 use mesh::Transport;
-use process::Process;
+use parking_lot::Mutex;
+use process::{Process, ProcessGuard};
+use protocol::checkpoints::{CheckpointId, CopyCall};
 use protocol::cluster::ProcessStatus;
 use repr::{ClusterId, NodeId, ReplicaId};
 use std::io;
@@ -32,10 +37,12 @@ pub struct HostedReplica {
     context: Arc<ReplicaContext>,
     /// None: the replica has one process.
     pub supervisor: Option<Supervisor>,
+    /// Runs the only process.
+    single: Option<TaskHandle>,
 }
 
 /// Where the processes of a replica run.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topology {
     pub cluster: ClusterId,
     pub replica: ReplicaId,
@@ -50,6 +57,14 @@ impl Topology {
         Shape {
             processes: self.nodes.len(),
             workers: self.workers as usize,
+        }
+    }
+
+    /// Asks for one of its checkpoints.
+    fn copy_call(&self, id: Option<CheckpointId>) -> CopyCall {
+        CopyCall {
+            replica: self.replica,
+            id,
         }
     }
 
@@ -70,6 +85,56 @@ struct ReplicaContext {
     standings: BuildAdmission,
     process: ArcSwapOption<Process>,
     health: Health,
+    env: Arc<Env>,
+    checkpoints: Option<Arc<CheckpointStore>>,
+    /// The CLUSTER's other replicas of the same shape.
+    siblings: Mutex<Vec<Topology>>,
+}
+
+impl ReplicaContext {
+    fn open_checkpoints(&self) -> OpenCheckpoints {
+        self.checkpoints
+            .as_ref()
+            .map(|store| store.open_all())
+            .unwrap_or_default()
+    }
+
+    /// The siblings whose nodes all answer.
+    fn checkpoint_sources(&self) -> Vec<Topology> {
+        let mut siblings = self.siblings.lock().clone();
+        siblings.retain(|sibling| !sibling.nodes.iter().any(|node| self.env.is_silent(*node)));
+        siblings
+    }
+
+    /// Asks the node for this process's share of another replica's checkpoint.
+    async fn request_checkpoint(&self, node: NodeId, call: CopyCall) -> Option<Offer> {
+        Offer::request(&self.env, self.checkpoints.as_ref()?, node, call).await
+    }
+
+    async fn copy_checkpoint(&self, offer: &mut Offer) {
+        if let Some(store) = &self.checkpoints {
+            self.health.set_waiting(Some(
+                "it copies the checkpoint of another replica".to_owned(),
+            ));
+            offer.copy_to(&self.env, store).await;
+        }
+    }
+
+    /// Starts the workers, and lets the leader and readers find them.
+    fn start_process(
+        &self,
+        config: ProcessConfig,
+        checkpoints: (OpenCheckpoints, Option<CheckpointId>),
+    ) -> io::Result<(ProcessGuard, Vec<Link>)> {
+        let (process, links) = Process::start(self, config, checkpoints)?;
+        self.process.store(Some(Arc::clone(&process)));
+        // The limit may have changed before the process was stored in the context.
+        process
+            .handle
+            .set_memory_bytes_max(self.standings.limit_bytes());
+        self.health.set_waiting(None);
+        Ok((ProcessGuard(process), links))
+    }
 }
 
 /// The size of a process. The number of workers cannot be changed while it runs.
@@ -110,15 +175,26 @@ impl HostedReplica {
     /// # Errors
     /// If the system cannot create the threads.
     pub fn start(
-        env: &Env,
+        env: &Arc<Env>,
         host: &Host,
-        topology: Topology,
+        (topology, siblings): (Topology, Vec<Topology>),
         memory_bytes_max: Option<u64>,
         memory: Option<Arc<NodeMemory>>,
     ) -> io::Result<HostedReplica> {
         let storage = env.storage().clone();
+        let index = topology.process_on(env.node()).expect("it is placed here");
         let context = Arc::new(ReplicaContext {
-            index: topology.process_on(env.node()).expect("it is placed here"),
+            index,
+            env: Arc::clone(env),
+            siblings: Mutex::new(siblings),
+            checkpoints: memory.as_ref().map(|memory| {
+                Arc::new(CheckpointStore::new(
+                    memory.views(),
+                    &storage,
+                    &topology,
+                    index,
+                ))
+            }),
             memory: memory.clone(),
             standings: BuildAdmission::new(
                 memory,
@@ -134,16 +210,11 @@ impl HostedReplica {
             process: ArcSwapOption::empty(),
             health: Health::default(),
         });
-        let supervisor = if context.topology.nodes.len() > 1 {
-            Some(Supervisor::start(&context))
-        } else {
-            let (process, _) = Process::start(&context, ProcessConfig::default())?;
-            context.process.store(Some(process));
-            None
-        };
+        let is_single = context.topology.nodes.len() == 1;
         Ok(HostedReplica {
+            single: is_single.then(|| single::start(&context)).transpose()?,
+            supervisor: (!is_single).then(|| Supervisor::start(&context)),
             context,
-            supervisor,
         })
     }
 
@@ -151,9 +222,25 @@ impl HostedReplica {
         &self.context.topology
     }
 
-    /// `None` while it waits for the other processes.
+    /// `None` while it waits for the other processes, or copies a checkpoint.
     pub fn process(&self) -> Option<Arc<Process>> {
         self.context.process.load_full()
+    }
+
+    /// The bytes that it has copied from other replicas, until its process has started.
+    pub fn copied_bytes(&self) -> Option<u64> {
+        let store = self
+            .context
+            .checkpoints
+            .as_ref()
+            .filter(|_| self.process().is_none());
+        store
+            .map(|store| store.copied_bytes())
+            .filter(|bytes| *bytes > 0)
+    }
+
+    pub fn set_siblings(&self, siblings: Vec<Topology>) {
+        *self.context.siblings.lock() = siblings;
     }
 
     pub fn set_memory_bytes_max(&self, bytes_max: Option<u64>) {
@@ -180,6 +267,7 @@ impl HostedReplica {
         if let Some(supervisor) = &self.supervisor {
             supervisor.stop();
         }
+        self.single.iter().for_each(TaskHandle::abort);
         if let Some(process) = self.process() {
             process.halt();
             process.handle.shutdown();

@@ -22,7 +22,7 @@ use repr::{NodeId, SqlError, SqlState};
 pub use new::IncomingCopy;
 pub use pins::Pins;
 pub use read::{CacheStats, RemoteParts};
-pub use views::{Manifest, ViewFiles};
+pub use views::{Manifest, ManifestName, ViewFiles};
 
 use crate::listen::lock;
 

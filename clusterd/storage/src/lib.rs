@@ -38,8 +38,8 @@ use state::{Changes, State};
 use tokio::sync::watch;
 
 pub use files::{
-    CacheStats, IncomingCopy, Manifest, PartFiles, Pins, RemoteParts, StorageConfig, ViewFiles,
-    pieces,
+    CacheStats, IncomingCopy, Manifest, ManifestName, PartFiles, Pins, RemoteParts, StorageConfig,
+    ViewFiles, pieces,
 };
 pub use history::{History, HistoryScan, history};
 pub use jump::{Jump, ShardJump};

@@ -7,6 +7,8 @@
 //! process 0                        every other process
 //! opens a stream: Invitation  -->  halts an older instance
 //!                             <--  Accepted
+//! without a checkpoint: Copy  -->  copies its share from another replica
+//!                             <--  Accepted, again
 //! when all have: Connect      -->  opens a stream to each lower process: ExchangeCall
 //!                             <--  Connected
 //! when all are: Order, ...    -->
@@ -15,6 +17,7 @@
 //! An instance ends when any of these streams does. Everything after the answer to the invitation
 //! passes only between equal builds, and so may change freely.
 
+use crate::checkpoints::{CheckpointId, CheckpointSummary, CopyCall};
 use crate::compute::Numbered;
 use repr::{ClusterId, GlobalId, NodeId, ReplicaId, ShardId, SqlError};
 use serde::{Deserialize, Serialize};
@@ -63,23 +66,30 @@ pub enum FromProcess {
     Accepted {
         /// Dataflows that ran out of memory on this node, or were being built when it ended.
         suspects: Vec<GlobalId>,
+        /// Those that it can resume from.
+        checkpoints: BTreeMap<CheckpointId, CheckpointSummary>,
     },
     Connected,
+    /// Its share of a checkpoint is durable, or will never be.
+    Written {
+        id: CheckpointId,
+        is_durable: bool,
+    },
 }
 
 /// From process 0. `applied` is the index of ENV's log on its node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ToProcess {
-    Connect,
+    /// The node has the receiver's share of a checkpoint.
+    Copy(NodeId, CopyCall),
+    /// With the checkpoint that all resume from.
+    Connect(Option<CheckpointId>),
+    /// The receiver removes all other checkpoints.
+    Keep(Option<CheckpointId>),
     /// A dataflow is built only when the receiver has applied as much: it needs the same tables.
-    Order {
-        order: ProcessOrder,
-        applied: u64,
-    },
+    Order { order: ProcessOrder, applied: u64 },
     /// Lets the receiver see whether it lags.
-    Heartbeat {
-        applied: u64,
-    },
+    Heartbeat { applied: u64 },
 }
 
 /// All processes get the same sequence of these, and nothing else decides which dataflows they
@@ -91,8 +101,13 @@ pub enum ProcessOrder {
         policy: BuildPolicy,
         /// Process 0 fills these in.
         splits: Splits,
+        /// Whether the dataflow resumes, or why not, if the checkpoint has it.
+        resume: Option<Result<(), String>>,
     },
     Fail(DataflowFailure),
+    /// Captures the traces of these dataflows, each with its number in timely. A capture in progress is
+    /// given up.
+    Capture(CheckpointId, Vec<(GlobalId, usize)>),
 }
 
 /// For each table of a new dataflow, the bounds between the ranges of rows that its workers read.

@@ -26,6 +26,7 @@ macro_rules! message {
 }
 pub(crate) use message;
 
+pub mod checkpoints;
 pub mod cluster;
 pub mod compute;
 pub mod detour;

@@ -185,6 +185,9 @@ impl Kind {
     /// To any node, on [`Lane::Control`], [`NewKeys`](state::NewKeys): the empty answer says that
     /// the node has indexed its rows in memory for these keys. Sent from feature level 3 on.
     pub const NEW_KEYS: Kind = Kind(44);
+    /// From a new replica to a node of another one, on [`Lane::Bulk`], a stream that is opened with a
+    /// [`CopyCall`](crate::checkpoints::CopyCall). Sent from feature level 3 on.
+    pub const COPY_CHECKPOINT: Kind = Kind(45);
 }
 
 impl fmt::Display for Kind {

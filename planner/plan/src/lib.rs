@@ -22,6 +22,7 @@ pub mod eval;
 pub mod explain;
 pub mod finishing;
 pub mod guard;
+pub mod libraries;
 pub mod lir;
 pub mod memory;
 pub mod mfp;

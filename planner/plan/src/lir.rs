@@ -4,6 +4,10 @@
 //! arranged, the plan says so: nothing is arranged implicitly. [`Dataflow`] is the unit that
 //! travels in the catalog, encoded with [`FORMAT_VERSION`].
 
+mod expressions;
+
+pub use expressions::dataflow_exprs_mut;
+
 use crate::agg::AggregateExpr;
 use crate::mfp::Mfp;
 use crate::mir::{ColumnOrder, Id, RecursionLimit};

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use abbreviation::Abbreviation;
 pub(crate) use calendar::round_micros;
 pub use calendar::{CivilDate, CivilTime};
+pub use chrono_tz::IANA_TZDB_VERSION;
 pub use error::TimeError;
 pub use field::DateField;
 pub use timetz::TimeTz;

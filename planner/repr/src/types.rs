@@ -531,6 +531,14 @@ impl SqlType {
         }
     }
 
+    /// Whether the test holds for this type, or for that of any element or field within it.
+    pub fn contains(&self, test: &dyn Fn(&SqlType) -> bool) -> bool {
+        let mut fields = self.fields().unwrap_or_default().iter();
+        test(self)
+            || self.element().is_some_and(|element| element.contains(test))
+            || fields.any(|field| field.contains(test))
+    }
+
     /// Whether values are of the user's type with this OID, or are made of such.
     pub fn mentions(&self, oid: u32) -> bool {
         match self {

@@ -1,6 +1,9 @@
 //! Views whose state is on disk, and their checkpoints.
 
-use crate::support::node::{Node, all, column, run};
+mod replicas;
+
+use crate::operations::releases::unpack;
+use crate::support::node::{Node, all, binary, column, patient, run};
 use crate::support::part_checks::{files_in, flip, small_parts};
 use crate::support::wait::{said, soon, until};
 use harness::{Launch, Sql};
@@ -30,18 +33,36 @@ fn files_of(node: &Node, extension: &str) -> Vec<PathBuf> {
 
 /// A node with all views in its checkpoint, which takes no other for an hour.
 async fn with_checkpoint(change: fn(Launch) -> Launch) -> (Node, Sql) {
-    let flags = ["--view-memory-bytes", "0", "--checkpoint-seconds", "3600"];
-    let node = Node::start_with(|launch| change(launch).args(&flags));
+    let node = Node::start_with(|launch| on_disk(change(launch)));
     let sql = node.sql_after(TABLES).await;
+    create_views(&sql).await;
+    await_checkpoint(&node).await;
+    (node, sql)
+}
+
+fn on_disk(launch: Launch) -> Launch {
+    launch.args(&["--view-memory-bytes", "0", "--checkpoint-seconds", "3600"])
+}
+
+async fn create_views(sql: &Sql) {
     for (number, query) in VIEWS.iter().enumerate() {
         all(
-            &sql,
+            sql,
             &[&format!("create materialized view v{number} as {query}")],
         )
         .await;
     }
-    await_checkpoint(&node).await;
-    (node, sql)
+}
+
+/// Waits until only the holds of checkpoints keep the history of the writes so far.
+async fn outlast_read_window(sql: &Sql) {
+    let written: u64 = column(sql, "select mz_now()").await.parse().unwrap();
+    soon(
+        sql,
+        &format!("select mz_now()::text::bigint > {written} + 8000000"),
+        "t",
+    )
+    .await;
 }
 
 async fn await_checkpoint(node: &Node) {
@@ -84,14 +105,7 @@ fn views_resume_with_the_changes_since_their_checkpoint() {
                 "delete from events where id > 900",
             ];
             all(&sql, &writes).await;
-            // Beyond the read window, only the checkpoint's hold keeps the history of these writes.
-            let written: u64 = column(&sql, "select mz_now()").await.parse().unwrap();
-            soon(
-                &sql,
-                &format!("select mz_now()::text::bigint > {written} + 8000000"),
-                "t",
-            )
-            .await;
+            outlast_read_window(&sql).await;
             node.crash();
             let sql = node.sql().await;
             until("all views resume", async || {
@@ -101,6 +115,11 @@ fn views_resume_with_the_changes_since_their_checkpoint() {
             assert_right(&sql).await;
             let resumed = "select count(*) from mz_internal.mz_view_storage where resumed and checkpoint_age_seconds >= 0";
             soon(&sql, resumed, "4").await;
+            let plan = column(&sql, "explain analyze materialized view v0").await;
+            assert!(
+                plan.contains("s old resumed=true") && !plan.contains("disk=0 kB"),
+                "{plan}"
+            );
             all(&sql, &["delete from events where id % 3 > 0"]).await;
             assert_right(&sql).await;
             all(&sql, &["drop table events cascade"]).await;
@@ -199,5 +218,51 @@ fn a_view_larger_than_the_memory_limit_of_its_cluster_is_served() {
         assert_eq!(column(&sql, "select count(*) from wide").await, "99990");
         assert_eq!(column(&sql, "select max(id) from wide").await, "99990");
         assert!(metric(&node, "view_block_reads_total") > 0.0);
+    });
+}
+
+/// If this fails after a change of the traces, raise `compute::STATE_VERSION` and run `make.sh` again.
+#[test]
+fn the_golden_checkpoint_resumes() {
+    run(async {
+        let dir = unpack("checkpoint/node");
+        let launch = on_disk(Launch::new(binary(), dir.path().join("node")));
+        let server = patient(launch).start().unwrap();
+        let sql = server.target().connect().await.unwrap();
+        let states = "mz_internal.mz_view_storage join mz_objects on id = object_id";
+        let queries = include_str!("../../data/checkpoint/views.sql").lines();
+        soon(
+            &sql,
+            &format!("select count(*) from {states} where resumed and name like 'v%'"),
+            &queries.clone().count().to_string(),
+        )
+        .await;
+        let reason = format!("select rebuild_reason from {states} where name = 'failing'");
+        soon(
+            &sql,
+            &reason,
+            "its checkpoint has error messages of another build",
+        )
+        .await;
+        for change in [
+            "update t set n = n + 1 where id % 7 = 0",
+            "delete from t where id > 100",
+            "delete from t; delete from u",
+        ] {
+            all(&sql, &[change]).await;
+            for (number, query) in (1..).zip(queries.clone()) {
+                let (kept, asked) = (format!("table v{number}"), format!("({query})"));
+                let differences = format!(
+                    "select count(*) from (({kept} except all {asked}) union all ({asked} except all {kept})) d"
+                );
+                assert_eq!(
+                    column(&sql, &differences).await,
+                    "0",
+                    "{query} after {change}"
+                );
+            }
+        }
+        // A row that a retraction has missed would stay in its trace.
+        soon(&sql, &format!("select sum(disk_bytes) from {states}"), "0").await;
     });
 }

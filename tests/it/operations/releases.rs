@@ -58,14 +58,7 @@ pub const RELEASES: [Release; 3] = [
 impl Release {
     /// A temporary directory with the folder of this name in it.
     pub fn unpack(&self, name: &str) -> TempDir {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data");
-        let path = root.join(self.version).join(format!("{name}.tar.zst"));
-        let packed =
-            File::open(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-        let stream = ruzstd::decoding::StreamingDecoder::new(packed).expect("zstd");
-        let dir = tempfile::tempdir().expect("a directory");
-        tar::Archive::new(stream).unpack(&dir).expect("unpacked");
-        dir
+        unpack(&format!("{}/{name}", self.version))
     }
 
     /// All queries answer what the release answered.
@@ -91,6 +84,17 @@ impl Release {
     pub fn hold(&self, launch: Launch) -> Launch {
         launch.env(HOLD, &self.level.to_string())
     }
+}
+
+/// A temporary directory with the content of an archive in `tests/data`.
+pub fn unpack(name: &str) -> TempDir {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data");
+    let path = root.join(format!("{name}.tar.zst"));
+    let packed = File::open(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    let stream = ruzstd::decoding::StreamingDecoder::new(packed).expect("zstd");
+    let dir = tempfile::tempdir().expect("a directory");
+    tar::Archive::new(stream).unpack(&dir).expect("unpacked");
+    dir
 }
 
 /// The feature level that a node uses.

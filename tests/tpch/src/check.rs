@@ -1,5 +1,6 @@
 //! The comparison: load, maintain, change, compare.
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -11,6 +12,7 @@ use tpch::data::{self, SCHEMA, copy};
 use tpch::queries::{ALL, MAINTAINED};
 
 use crate::change::Changes;
+use crate::restarts::RestartedServer;
 
 /// How long the processes of a new CLUSTER may take to start.
 const READY_WITHIN: Duration = Duration::from_secs(60);
@@ -32,8 +34,12 @@ pub enum Views {
 #[derive(Args)]
 pub struct Options {
     /// The server under test, as user@host:port/dbname.
-    #[arg(long)]
-    subject: String,
+    #[arg(long, required_unless_present = "restart")]
+    subject: Option<String>,
+    /// Instead, start this binary with all state of views on disk, and kill it after each batch. All views
+    /// must resume.
+    #[arg(long, conflicts_with_all = ["subject", "compare_only", "processes"])]
+    restart: Option<PathBuf>,
     /// The server that is right: a PostgreSQL 15, as user@host:port/dbname.
     #[arg(long)]
     reference: String,
@@ -70,7 +76,12 @@ impl Options {
 
 pub async fn run(options: &Options) -> Result<()> {
     let seed = options.seed.unwrap_or_else(rand::random);
-    let subject = connect(&options.subject).await?;
+    let start = |binary| RestartedServer::start(binary, options.queries().len());
+    let mut server = options.restart.as_deref().map(start).transpose()?;
+    let mut subject = match &server {
+        Some(server) => server.connect().await?,
+        None => connect(options.subject.as_deref().unwrap_or_default()).await?,
+    };
     let reference = connect(&options.reference).await?;
     if options.compare_only {
         let waited = compare(&subject, &reference, options).await?;
@@ -93,6 +104,9 @@ pub async fn run(options: &Options) -> Result<()> {
         apply(&reference, "the reference", &text, &statements).await?;
         let now = Instant::now();
         apply(&subject, "the subject", &text, &statements).await?;
+        if let Some(server) = &mut server {
+            subject = server.restart().await?;
+        }
         let waited = compare(&subject, &reference, options)
             .await
             .with_context(|| format!("after batch {batch}, seed {seed}"))?;

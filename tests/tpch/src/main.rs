@@ -14,6 +14,7 @@
 mod change;
 mod check;
 mod once;
+mod restarts;
 
 use std::path::PathBuf;
 use std::process::ExitCode;

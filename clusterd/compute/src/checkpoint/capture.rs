@@ -1,49 +1,45 @@
-//! Collects the traces of a checkpoint from the workers.
+//! Collects the traces of a checkpoint from the workers of one process.
 
-use super::{Checkpoint, CheckpointMember, DataflowState};
+use super::{Checkpoint, DataflowState};
 use crate::data::types::T;
 use crate::sync::lock;
-use crate::trace::registry::CapturedTrace;
-use plan::Dataflow;
+use crate::trace::registry::TraceRegistry;
+use plan::{Dataflow, libraries};
+use protocol::checkpoints::CheckpointId;
 use repr::GlobalId;
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 /// Gets `None` if the attempt was given up. It is called on any thread, and must not block.
-pub type CaptureReply = Box<dyn FnOnce(Option<Checkpoint>) + Send>;
+pub type CaptureSink = Arc<dyn Fn(CheckpointId, Option<Checkpoint>) + Send + Sync>;
 
-/// Replies when the last worker drops it.
+/// Calls the sink when the last worker drops it.
 pub struct Capture {
-    members: Vec<CheckpointMember>,
+    id: CheckpointId,
+    /// With their numbers in timely.
+    members: Vec<(GlobalId, usize)>,
     workers: usize,
-    progress: Mutex<Progress>,
-}
-
-#[derive(Default)]
-struct Progress {
-    checkpoint: Checkpoint,
-    /// The number of workers that have reached the barrier of each dataflow.
-    arrived: BTreeMap<GlobalId, usize>,
-    /// Dataflows that some worker could not capture.
-    omitted: BTreeSet<GlobalId>,
-    is_aborted: bool,
-    reply: Option<CaptureReply>,
+    sink: Option<CaptureSink>,
+    /// With the number of workers that have finished.
+    progress: Mutex<(Checkpoint, usize)>,
 }
 
 impl Capture {
-    pub fn new(members: Vec<CheckpointMember>, workers: usize, reply: CaptureReply) -> Capture {
-        let progress = Progress {
-            reply: Some(reply),
-            ..Progress::default()
-        };
+    pub fn new(
+        id: CheckpointId,
+        members: Vec<(GlobalId, usize)>,
+        workers: usize,
+        sink: Option<CaptureSink>,
+    ) -> Capture {
         Capture {
+            id,
             members,
             workers,
-            progress: Mutex::new(progress),
+            sink,
+            progress: Mutex::default(),
         }
     }
 
-    pub fn members(&self) -> &[CheckpointMember] {
+    pub fn members(&self) -> &[(GlobalId, usize)] {
         &self.members
     }
 
@@ -53,53 +49,47 @@ impl Capture {
         worker: usize,
         (id, hash, plan): (GlobalId, u64, &Dataflow),
         (since, time): (T, T),
-        traces: Option<Vec<CapturedTrace>>,
+        registry: &TraceRegistry,
     ) {
-        let mut progress = lock(&self.progress);
-        *progress.arrived.entry(id).or_default() += 1;
-        progress.omitted.extend(traces.is_none().then_some(id));
-        progress.checkpoint.time = time;
-        let state = progress
-            .checkpoint
+        let (checkpoint, _) = &mut *lock(&self.progress);
+        checkpoint.time = time;
+        let state = checkpoint
             .dataflows
             .entry(id)
             .or_insert_with(|| DataflowState {
                 hash,
                 imports: plan.indexes.keys().copied().collect(),
-                since,
+                since: Ok(since),
+                libraries: libraries::used_by(plan)
+                    .into_iter()
+                    .map(|used| (used, used.version().to_owned()))
+                    .collect(),
+                has_failed_operands: false,
                 workers: vec![vec![]; self.workers],
             });
-        state.since = state.since.max(since);
-        state.workers[worker] = traces.unwrap_or_default();
+        state.has_failed_operands |= registry.has_failed_operands();
+        match (registry.capture(), &mut state.since) {
+            (Some(traces), Ok(latest)) => {
+                (state.workers[worker], *latest) = (traces, since.max(*latest))
+            }
+            (None, _) | (_, Err(_)) => {
+                state.since = Err("it has state that a checkpoint cannot hold".to_owned());
+                state.workers.clear();
+            }
+        }
     }
 
-    /// Whether all workers have added their traces of the dataflow.
-    pub fn has_all_of(&self, id: GlobalId) -> bool {
-        lock(&self.progress).arrived.get(&id) == Some(&self.workers)
-    }
-
-    pub fn abort(&self) {
-        lock(&self.progress).is_aborted = true;
-    }
-
-    pub fn is_aborted(&self) -> bool {
-        lock(&self.progress).is_aborted
+    /// Called by each worker that has seen all workers of the replica capture all members.
+    pub fn finish(&self) {
+        lock(&self.progress).1 += 1;
     }
 }
 
 impl Drop for Capture {
     fn drop(&mut self) {
-        let is_whole = self.members.iter().all(|member| self.has_all_of(member.id));
-        let Progress {
-            mut checkpoint,
-            omitted,
-            is_aborted,
-            reply,
-            arrived: _,
-        } = std::mem::take(&mut *lock(&self.progress));
-        checkpoint.dataflows.retain(|id, _| !omitted.contains(id));
-        if let Some(reply) = reply {
-            reply((is_whole && !is_aborted).then_some(checkpoint));
+        let (checkpoint, finished) = std::mem::take(&mut *lock(&self.progress));
+        if let Some(sink) = &self.sink {
+            sink(self.id, (finished == self.workers).then_some(checkpoint));
         }
     }
 }

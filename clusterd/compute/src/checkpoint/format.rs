@@ -22,8 +22,8 @@ const VERSION: u8 = 1;
 const DESCRIPTION_BYTES_MAX: usize = 64 << 20;
 const SMALL_BATCH_BYTES: usize = 256 << 10;
 
-/// The time and the dataflows. Their batches are in the order of the runs.
-type StoredCheckpoint = (T, BTreeMap<GlobalId, DataflowState<StoredTrace>>);
+/// The build, the time and the dataflows. Their batches are in the order of the runs.
+type StoredCheckpoint = (u64, T, BTreeMap<GlobalId, DataflowState<StoredTrace>>);
 
 #[derive(Serialize, Deserialize)]
 struct StoredTrace {
@@ -59,6 +59,7 @@ impl CheckpointWriter {
         store: &Arc<dyn Store>,
         checkpoint: Checkpoint,
         last_runs: &[Run],
+        build: u64,
     ) -> Result<(Vec<u8>, Vec<Run>)> {
         let Checkpoint { time, dataflows } = checkpoint;
         let (previous, mut runs) = (std::mem::take(&mut self.written), vec![]);
@@ -88,7 +89,7 @@ impl CheckpointWriter {
             })
         })?;
         Ok((
-            codec::encode::<StoredCheckpoint>(VERSION, &(time, dataflows)),
+            codec::encode::<StoredCheckpoint>(VERSION, &(build, time, dataflows)),
             runs,
         ))
     }
@@ -116,12 +117,18 @@ impl CheckpointWriter {
 }
 
 impl Checkpoint {
-    /// The description and the runs must be from [`CheckpointWriter::write`] of the same build, for a
-    /// replica of the same shape. Of the runs, only those with errors are read.
+    /// The description and the runs must be from [`CheckpointWriter::write`] of the same
+    /// [`super::STATE_VERSION`], for this process of a replica of the same shape. Of the runs, only those
+    /// with errors are read. `build` identifies the executable.
     ///
     /// # Errors
     /// XX001 if anything that is read is damaged.
-    pub fn open(store: &Arc<dyn Store>, description: &[u8], runs: &[Run]) -> Result<Checkpoint> {
+    pub fn open(
+        store: &Arc<dyn Store>,
+        description: &[u8],
+        runs: &[Run],
+        build: u64,
+    ) -> Result<Checkpoint> {
         let invalid = || {
             SqlError::new(
                 SqlState::DATA_CORRUPTED,
@@ -129,7 +136,12 @@ impl Checkpoint {
             )
         };
         let decoded = codec::decode(VERSION..=VERSION, DESCRIPTION_BYTES_MAX, description);
-        let (time, dataflows): StoredCheckpoint = decoded.map_err(|_| invalid())?;
+        let (writer, time, mut dataflows): StoredCheckpoint = decoded.map_err(|_| invalid())?;
+        for state in dataflows.values_mut() {
+            if let Some(reason) = state.outdated(writer == build) {
+                state.since = Err(reason);
+            }
+        }
         let mut runs = runs.iter().cloned();
         let dataflows = map_traces(
             dataflows,
@@ -165,6 +177,26 @@ impl Checkpoint {
     }
 }
 
+impl DataflowState<StoredTrace> {
+    /// Why this process might not retract the same bytes as the traces have.
+    fn outdated(&self, is_same_build: bool) -> Option<String> {
+        let mut libraries = self.libraries.iter();
+        if let Some((library, version)) =
+            libraries.find(|(library, version)| library.version() != *version)
+        {
+            return Some(format!(
+                "its checkpoint has the {version}, and this node the {}",
+                library.version()
+            ));
+        }
+        let mut traces = self.workers.iter().flatten();
+        let has_errors = self.has_failed_operands
+            || traces.any(|trace| trace.stays_in_memory && !trace.batches.is_empty());
+        (has_errors && !is_same_build)
+            .then(|| "its checkpoint has error messages of another build".to_owned())
+    }
+}
+
 fn map_traces<A, B>(
     dataflows: BTreeMap<GlobalId, DataflowState<A>>,
     mut map: impl FnMut(A) -> Result<B>,
@@ -176,6 +208,8 @@ fn map_traces<A, B>(
             hash,
             imports,
             since,
+            libraries,
+            has_failed_operands,
             workers,
         },
     ) in dataflows
@@ -190,9 +224,33 @@ fn map_traces<A, B>(
                 hash,
                 imports,
                 since,
+                libraries,
+                has_failed_operands,
                 workers,
             },
         );
     }
     Ok(mapped)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use plan::libraries::Library;
+
+    #[test]
+    fn another_version_of_a_library_outdates_its_users() {
+        for library in [Library::Math, Library::TimeZones, Library::Unicode] {
+            let with = |version: &str| DataflowState {
+                hash: 0,
+                imports: vec![],
+                since: Ok(0),
+                libraries: [(library, version.to_owned())].into(),
+                has_failed_operands: false,
+                workers: vec![],
+            };
+            assert_eq!(with(library.version()).outdated(false), None);
+            assert!(with("another").outdated(true).is_some());
+        }
+    }
 }

@@ -90,6 +90,7 @@ struct Splitter {
     operands: [Option<(RowMfp, bool)>; 2],
     payload: RowMfp,
     packer: RowPacker,
+    footprint: Footprint,
 }
 
 impl Splitter {
@@ -108,6 +109,7 @@ impl Splitter {
         let parts = plan.keys[side].iter().cloned().chain(operands);
         let parts: Vec<_> = parts.chain(payload.map(ScalarExpr::Column)).collect();
         Splitter {
+            footprint: Footprint::building(),
             side,
             whole: compiled(compose(&Mfp::identity(arity), &parts)),
             key_arity: plan.keys[side].len(),
@@ -162,6 +164,7 @@ impl Splitter {
                 Some((Ok(value), false)) if value.column(0).is_null() => return Ok(None),
                 Some((Ok(value), _)) => self.packer.extend_row(value.as_ref()),
                 Some((Err(error), _)) => {
+                    self.footprint.registry().note_failed_operand();
                     failure.get_or_insert_with(|| error_row::to_row(&error));
                     self.packer.push(Datum::Null);
                 }

@@ -16,6 +16,7 @@ pub struct TraceRegistry {
     restored: RefCell<std::vec::IntoIter<CapturedTrace>>,
     barrier: Cell<Option<T>>,
     has_other_state: Cell<bool>,
+    has_failed_operands: Cell<bool>,
 }
 
 /// The batches of a trace that have updates, from oldest to newest.
@@ -35,8 +36,13 @@ struct Slot {
 pub struct TraceProgress(Rc<Slot>);
 
 impl TraceRegistry {
-    pub fn resuming(time: T, traces: Vec<CapturedTrace>) -> TraceRegistry {
+    pub fn resuming(
+        time: T,
+        traces: Vec<CapturedTrace>,
+        has_failed_operands: bool,
+    ) -> TraceRegistry {
         TraceRegistry {
+            has_failed_operands: has_failed_operands.into(),
             resumed_at: Some(time),
             restored: RefCell::new(traces.into_iter()),
             ..TraceRegistry::default()
@@ -82,6 +88,15 @@ impl TraceRegistry {
     /// Notes that the traces do not suffice to resume the dataflow.
     pub fn note_other_state(&self) {
         self.has_other_state.set(true);
+    }
+
+    /// Notes that a trace of rows has got the text of an error, which may differ in another build.
+    pub fn note_failed_operand(&self) {
+        self.has_failed_operands.set(true);
+    }
+
+    pub fn has_failed_operands(&self) -> bool {
+        self.has_failed_operands.get()
     }
 
     pub fn is_complete_before(&self, upper: T) -> bool {

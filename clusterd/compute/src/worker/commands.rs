@@ -156,7 +156,11 @@ impl ComputeWorker {
             .map_or_else(TraceRegistry::default, |resume| {
                 // Nobody reads the times in between, so they are computed as one.
                 floor.allow(as_of);
-                TraceRegistry::resuming(resume.time, resume.workers[self.local_index].clone())
+                TraceRegistry::resuming(
+                    resume.time,
+                    resume.workers[self.local_index].clone(),
+                    resume.has_failed_operands,
+                )
             });
         let resumed_at = registry.resumed_at();
         let gate = if is_last || resumed_at.is_some() || self.peers.is_some() {

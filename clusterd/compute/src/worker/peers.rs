@@ -222,7 +222,9 @@ pub fn exchange_messages(worker: &mut ComputeWorker) {
         let barrier = peers.starting.get_mut(&id);
         match event {
             Event::Built => {
-                if barrier.is_some_and(|barrier| barrier.built_by(sender)) && !running.is_last {
+                let is_resumed = running.footprint.registry().resumed_at().is_some();
+                let is_held = running.is_last || is_resumed && !worker.is_initialized;
+                if barrier.is_some_and(|barrier| barrier.built_by(sender)) && !is_held {
                     running.open_gate();
                 }
             }

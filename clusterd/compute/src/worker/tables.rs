@@ -4,7 +4,7 @@ use super::last::{is_complete, is_temporary};
 use super::{ComputeWorker, Running};
 use crate::data::types::T;
 use crate::feed::Written;
-use crate::feed::{TableChanges, TableScan, TableSnapshot, TableUpdates};
+use crate::feed::{TableChanges, TableScan, TableSnapshot};
 use crate::network::Halt;
 use crate::operator::import::ImportPort;
 use crate::operator::source::SourcePort;
@@ -13,6 +13,7 @@ use plan::lir::ExportKind;
 use repr::Row;
 use repr::{Diff, GlobalId, RowRef, ShardId, SqlError};
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use storage::ReadAhead;
 use storage::WorkerShare;
@@ -30,6 +31,9 @@ pub struct Source {
     seen: usize,
     /// Changes that have not been fed yet, in order.
     commits: VecDeque<Commit>,
+    /// The position in the first of them: the number of its rows that have been fed, or its reader.
+    rows_fed: usize,
+    segments: Option<ReadAhead>,
     /// Rows to feed in the next piece, chosen so that it produces a limited number of bytes.
     rows_per_piece: usize,
     share: WorkerShare,
@@ -41,17 +45,12 @@ pub struct Source {
     is_read: bool,
 }
 
-/// Changes of one table by one commit.
+/// Changes of one table by one commit, or by several that were applied together.
+#[derive(Clone)]
 struct Commit {
-    /// All changes before this time are in earlier commits.
-    lower: T,
-    unfed: PendingInput,
-}
-
-enum PendingInput {
-    /// With the number of rows that have been fed.
-    Rows(Arc<dyn TableUpdates>, usize),
-    Segments(ReadAhead),
+    /// Changes at other times are in the snapshot, or in other entries of the queue.
+    times: Range<T>,
+    updates: Written,
 }
 
 /// Rows fed between two clock checks, unless they are wide.
@@ -80,6 +79,8 @@ impl Source {
             snapshot: Some(snapshot.scan(port.arity(), &share)),
             port,
             commits: VecDeque::new(),
+            rows_fed: 0,
+            segments: None,
             rows_per_piece: FIRST_ROWS,
             share,
             has_failed: false,
@@ -94,8 +95,23 @@ impl Source {
 
     /// Whether changes before the barrier wait to be fed.
     pub fn is_behind(&self, barrier: Option<T>) -> bool {
-        let passes = |commit: &Commit| barrier.is_none_or(|barrier| commit.lower < barrier);
+        let passes = |commit: &Commit| barrier.is_none_or(|barrier| commit.times.start < barrier);
         !self.has_failed && (self.snapshot.is_some() || self.commits.front().is_some_and(passes))
+    }
+
+    /// Divides the commits that have times on both sides of the barrier. None of them may have been begun.
+    pub fn split_at(&mut self, barrier: T) {
+        let first = self
+            .commits
+            .partition_point(|commit| commit.times.end <= barrier);
+        let end = self
+            .commits
+            .partition_point(|commit| commit.times.start < barrier);
+        for at in first..end {
+            let mut later = self.commits[at].clone();
+            (self.commits[at].times.end, later.times.start) = (barrier, barrier);
+            self.commits.insert(end, later);
+        }
     }
 
     pub fn rows_read(&self) -> u64 {
@@ -125,6 +141,7 @@ impl Source {
                 self.seen = self.updates;
             } else {
                 self.commits.pop_front();
+                (self.rows_fed, self.segments) = (0, None);
             }
             // The input's time may advance from here on, which requires a flush.
             self.port.flush();
@@ -146,7 +163,8 @@ impl Source {
     fn read_piece(&mut self, floor: T) -> Result<bool, SqlError> {
         let Source {
             port,
-            resume,
+            rows_fed,
+            segments,
             snapshot,
             seen,
             commits,
@@ -169,23 +187,27 @@ impl Source {
                 take(row, ts, diff);
             })?;
             !more
-        } else if let Some(commit) = commits.front_mut() {
-            match &mut commit.unfed {
-                PendingInput::Rows(updates, fed) => {
-                    let piece = *fed..updates.rows().min(*fed + rows);
-                    *fed = piece.end;
-                    updates.visit(piece, *resume, arity, &mut |row, ts, diff| {
-                        if share.takes(row) {
+        } else if let Some(Commit { times, updates }) = commits.front() {
+            match updates {
+                Written::Rows(updates) => {
+                    let piece = *rows_fed..updates.rows().min(*rows_fed + rows);
+                    *rows_fed = piece.end;
+                    updates.visit(piece, times.start, arity, &mut |row, ts, diff| {
+                        if ts < times.end && share.takes(row) {
                             take(row, ts, diff);
                         }
                     });
-                    *fed == updates.rows()
+                    *rows_fed == updates.rows()
                 }
-                PendingInput::Segments(scan) => !scan.next_chunk(rows, |row, ts, diff| {
-                    if ts >= *resume {
-                        take(row, ts, diff);
-                    }
-                })?,
+                Written::Segments(all, layout) => {
+                    let scan = segments
+                        .get_or_insert_with(|| ReadAhead::new(None, all, layout, arity, share));
+                    !scan.next_chunk(rows, |row, ts, diff| {
+                        if times.contains(&ts) {
+                            take(row, ts, diff);
+                        }
+                    })?
+                }
             }
         } else {
             false
@@ -204,7 +226,7 @@ impl Source {
             let fed = self
                 .commits
                 .front()
-                .map_or(upper, |commit| commit.lower.min(upper));
+                .map_or(upper, |commit| commit.times.start.min(upper));
             self.port.advance_to(fed.max(self.resume).max(self.as_of));
         }
     }
@@ -252,7 +274,7 @@ impl Running {
             }
         }
         for source in &mut self.sources {
-            source.advance_to(barrier.unwrap_or(upper));
+            source.advance_to(barrier.unwrap_or(upper).min(upper));
         }
         self.advance_imports();
         self.inputs.end(is_behind);
@@ -280,26 +302,20 @@ impl ComputeWorker {
             let queue = |running: &mut Running| {
                 let sources = running.sources.iter_mut();
                 for source in sources.filter(|source| source.shard() == write.shard) {
-                    let unfed = match &write.updates {
-                        Written::Rows(updates) => PendingInput::Rows(Arc::clone(updates), 0),
-                        Written::Segments(..) if changes.upper <= source.resume => continue,
-                        Written::Segments(segments, layout) => {
-                            PendingInput::Segments(ReadAhead::new(
-                                None,
-                                segments,
-                                layout,
-                                source.port.arity(),
-                                &source.share,
-                            ))
-                        }
-                    };
-                    source.commits.push_back(Commit { lower, unfed });
+                    let times = lower.max(source.resume)..changes.upper;
+                    if !times.is_empty() {
+                        source.commits.push_back(Commit {
+                            times,
+                            updates: write.updates.clone(),
+                        });
+                    }
                 }
             };
             self.retired.iter_mut().for_each(queue);
             self.active
                 .activate_readers(&mut self.dataflows, write.shard, changes.upper, queue);
         }
+        self.split_commits_at_barrier();
     }
 
     /// Feeds waiting changes to the active dataflows, and advances their inputs. One whose inputs

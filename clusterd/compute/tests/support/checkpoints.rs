@@ -2,7 +2,9 @@
 
 use super::disk::{TestDisk, replica_on, wait_until};
 use super::*;
-use compute::{Checkpoint, CheckpointWriter, RebuildReason, ViewStorage};
+use compute::{Checkpoint, CheckpointWriter, ViewStorage};
+use plan::libraries::{Library, used_by};
+use protocol::checkpoints::CheckpointId;
 use std::sync::mpsc;
 
 /// A replica that is replaced again and again. Its last dataflow is checked.
@@ -13,13 +15,23 @@ struct Restarts {
     seed: u64,
     store: Arc<dyn parts::Store>,
     storage: Arc<ViewStorage>,
-    writer: CheckpointWriter,
-    runs: Vec<parts::Run>,
+    /// By process.
+    shares: Vec<Share>,
+    /// The build that opens checkpoints; build 0 writes them.
+    build: u64,
+    /// Of all plans.
+    hash: u64,
     engine: Engine,
     random: Random,
     tables: Tables,
     history: BTreeMap<u64, Tables>,
     granted: u64,
+}
+
+struct Share {
+    captured: mpsc::Receiver<Option<Checkpoint>>,
+    writer: CheckpointWriter,
+    runs: Vec<parts::Run>,
 }
 
 impl Restarts {
@@ -32,13 +44,14 @@ impl Restarts {
             meaning,
             seed,
             store: Arc::new(disk),
-            engine: replica_on(&storage, (1, 1 + seed as usize % 2)),
+            engine: replica_on(&storage, shape_for(seed)),
             storage,
-            writer: CheckpointWriter::default(),
+            shares: vec![],
+            build: 0,
+            hash: 0,
             random: Random(seed),
             tables: (1..=3).map(|shard| (shard, vec![])).collect(),
             history: BTreeMap::new(),
-            runs: vec![],
             granted: 1,
         };
         restarts.write(1);
@@ -47,8 +60,25 @@ impl Restarts {
     }
 
     fn create_all(&mut self) {
+        self.shares.clear();
+        for process in self.engine.processes() {
+            let (sender, captured) = mpsc::channel();
+            process.set_capture_sink(Arc::new(move |_, checkpoint| drop(sender.send(checkpoint))));
+            self.shares.push(Share {
+                captured,
+                writer: CheckpointWriter::default(),
+                runs: vec![],
+            });
+        }
         for dataflow in &self.dataflows {
-            self.engine.create(dataflow.clone(), self.granted);
+            self.engine.command(Command::CreateDataflow {
+                id: dataflow.exports[0].id,
+                hash: self.hash,
+                dataflow: Arc::new(Dataflow {
+                    as_of: Some(self.granted),
+                    ..dataflow.clone()
+                }),
+            });
         }
         self.engine.command(Command::InitializationComplete);
     }
@@ -62,20 +92,22 @@ impl Restarts {
         }
     }
 
-    /// Commits and a grant follow the order at once, so they arrive while it is carried out.
-    fn checkpoint(&mut self) -> Checkpoint {
+    /// Commits and a grant follow the order at once, so they arrive while it is carried out. The other
+    /// processes get the order after further commits, which process 0 gets as one with still later ones.
+    fn checkpoint(&mut self) -> Vec<Checkpoint> {
         let mut members = vec![];
         wait_until("all dataflows are members", || {
             members = self.engine.replica.checkpoint_members().unwrap_or_default();
             members.len() == self.dataflows.len()
         });
         self.write(2);
-        let (sender, captured) = mpsc::channel();
-        let time = self.engine.replica.capture(
-            members,
-            Box::new(move |checkpoint| drop(sender.send(checkpoint))),
-        );
-        self.write(3);
+        self.engine.peers.hold_orders();
+        self.engine.replica.capture(CheckpointId(0), &members);
+        self.engine.hold_commits();
+        self.write(2);
+        self.engine.peers.release_orders(None);
+        self.write(2);
+        self.engine.release_commits();
         self.granted += self.random.below(self.engine.upper() - self.granted);
         for dataflow in self.dataflows.iter().rev() {
             self.engine.command(Command::AllowCompaction {
@@ -83,28 +115,34 @@ impl Restarts {
                 frontier: Some(self.granted),
             });
         }
-        let checkpoint = captured
-            .recv_timeout(Duration::from_secs(60))
-            .unwrap()
-            .expect("a checkpoint");
-        assert_eq!(checkpoint.time(), time);
-        let (description, runs) = self
-            .writer
-            .write(&self.store, checkpoint, &self.runs)
-            .unwrap();
-        self.runs.clone_from(&runs);
-        Checkpoint::open(&self.store, &description, &runs).unwrap()
+        let store = |share: &mut Share| {
+            let captured = share
+                .captured
+                .recv_timeout(Duration::from_secs(60))
+                .unwrap()
+                .expect("a checkpoint");
+            let (description, runs) = share
+                .writer
+                .write(&self.store, captured, &share.runs, 0)
+                .unwrap();
+            share.runs = runs;
+            Checkpoint::open(&self.store, &description, &share.runs, self.build).unwrap()
+        };
+        self.shares.iter_mut().map(store).collect()
     }
 
     /// Returns whether each dataflow has resumed. The tables' history begins at `since`.
-    fn restart(&mut self, checkpoint: Checkpoint, since: u64) -> Vec<Result<(), RebuildReason>> {
-        let engine = replica_on(&self.storage, (1, self.engine.shape.workers));
+    fn restart(&mut self, shares: Vec<Checkpoint>, since: u64) -> Vec<Result<(), String>> {
+        let engine = replica_on(&self.storage, shape_for(self.seed));
         engine.adopt_tables(&self.engine);
         *engine.tables.since.lock().unwrap() = since;
-        engine.replica.resume_from(checkpoint);
+        for (process, share) in engine.processes().into_iter().zip(shares) {
+            process.resume_from(share);
+        }
         std::mem::replace(&mut self.engine, engine)
-            .replica
-            .shutdown();
+            .processes()
+            .into_iter()
+            .for_each(|process| process.shutdown());
         self.create_all();
         self.check();
         self.engine
@@ -192,7 +230,7 @@ fn every_plan_resumes() {
 
 #[test]
 pub fn importers_resume_with_their_exporters() {
-    for seed in 1..=3 {
+    for seed in 1..=4 {
         let constant = Node::Constant {
             rows: Ok(vec![(random_row(&mut Random(seed)), 1)]),
         };
@@ -215,31 +253,81 @@ pub fn importers_resume_with_their_exporters() {
     }
 }
 
-#[test]
-fn in_doubt_a_dataflow_is_built_from_its_tables() {
-    let mut restarts = over_imports(linear_join(), 5, 1);
-    let checkpoint = restarts.checkpoint();
-    let outcomes = restarts.restart(checkpoint, u64::MAX);
-    assert!(matches!(
-        outcomes[..],
-        [
-            Err(RebuildReason::NoHistory(_)),
-            ..,
-            Err(RebuildReason::ImportRebuilt)
-        ]
-    ));
-
-    let checkpoint = restarts.checkpoint();
-    restarts.granted = 1;
-    assert_eq!(
-        restarts.restart(checkpoint, 0)[0],
-        Err(RebuildReason::Compacted)
+#[track_caller]
+fn assert_rebuilt(outcome: &Result<(), String>, reason: &str) {
+    assert!(
+        outcome.as_ref().is_err_and(|found| found.contains(reason)),
+        "{outcome:?}"
     );
+}
 
-    let checkpoint = restarts.checkpoint();
-    restarts.dataflows[6].indexes.pop_last();
-    assert!(matches!(
-        restarts.restart(checkpoint, 0)[..],
-        [Ok(()), .., Err(RebuildReason::OtherPlan)]
-    ));
+#[test]
+pub fn in_doubt_a_dataflow_is_built_from_its_tables() {
+    for seed in 1..=2 {
+        let mut restarts = over_imports(linear_join(), 5, seed);
+        let checkpoint = restarts.checkpoint();
+        let outcomes = restarts.restart(checkpoint, u64::MAX);
+        assert_rebuilt(&outcomes[0], "are not available");
+        assert_rebuilt(&outcomes[6], "imports has not resumed");
+
+        let checkpoint = restarts.checkpoint();
+        restarts.granted = 1;
+        assert_rebuilt(&restarts.restart(checkpoint, 0)[0], "at an earlier time");
+
+        let checkpoint = restarts.checkpoint();
+        restarts.dataflows[6].indexes.pop_last();
+        let outcomes = restarts.restart(checkpoint, 0);
+        assert_eq!(outcomes[0], Ok(()));
+        assert_rebuilt(&outcomes[6], "its plan has changed");
+
+        let checkpoint = restarts.checkpoint();
+        restarts.hash += 1;
+        assert_rebuilt(&restarts.restart(checkpoint, 0)[0], "its plan has changed");
+    }
+}
+
+/// A view of one expression over table 1.
+fn view_of(expr: ScalarExpr) -> Dataflow {
+    dataflow(
+        100,
+        vec![(1, source(1, mfp(ARITY, vec![expr], vec![], &[ARITY])))],
+        get(1),
+        1,
+        &[0],
+    )
+}
+
+#[test]
+fn only_a_dataflow_with_errors_needs_the_same_build() {
+    for divisor in [0, 1] {
+        let view = view_of(call("int8div", vec![col(0), int(divisor)], SqlType::Int64));
+        let mut restarts = Restarts::start(vec![view.clone()], view, 1);
+        restarts.write(10);
+        restarts.build = 1;
+        let checkpoint = restarts.checkpoint();
+        assert_eq!(restarts.restart(checkpoint, 0)[0].is_ok(), divisor != 0);
+    }
+}
+
+#[test]
+fn a_plan_depends_only_on_the_libraries_that_it_calls() {
+    for (function, ty, expected) in [
+        ("float8pl", SqlType::Float64, None),
+        ("textlike", SqlType::Bool, None),
+        ("dexp", SqlType::Float64, Some(Library::Math)),
+        ("texticlike", SqlType::Bool, Some(Library::Unicode)),
+        (
+            "coalesce",
+            SqlType::Citext.array_of(),
+            Some(Library::Unicode),
+        ),
+        (
+            "timestamptz_at_zone",
+            SqlType::Timestamp(None),
+            Some(Library::TimeZones),
+        ),
+    ] {
+        let used = used_by(&view_of(call(function, vec![], ty)));
+        assert_eq!(used, expected.into_iter().collect(), "{function}");
+    }
 }

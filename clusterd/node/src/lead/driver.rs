@@ -333,7 +333,7 @@ impl Driver {
         let mut all = vec![];
         for (replica, times) in self.group.checkpoints() {
             if self.links.contains_key(&replica) {
-                all.extend(times);
+                all.extend(times.into_iter().filter(|_| !fault_injection::is("h116")));
             } else {
                 self.propose_checkpoints(replica, vec![]);
             }

@@ -92,6 +92,7 @@ impl Clusters {
     pub(super) fn builds_here(&self) -> Builds {
         let mut builds = vec![];
         for site in self.all_sites() {
+            builds.extend(site.checkpoint_copies());
             for process in site.processes() {
                 let replica = process.topology.replica;
                 let uses = process.handle.dataflows().into_iter();

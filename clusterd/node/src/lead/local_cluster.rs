@@ -6,11 +6,13 @@ use super::group::{self, ClusterGroup, Incarnation};
 use super::leadership::Lead;
 use super::member::{self, Member};
 use super::remote_read::MfpCache;
+use crate::env::Env;
 use crate::named;
 use crate::replica::process::Process;
 use crate::replica::{HostedReplica, Size, Topology};
 use catalog::Cluster;
 use parking_lot::{Mutex, RwLock};
+use protocol::cluster::BuildProgress;
 use protocol::cluster::ClusterInfo;
 use protocol::runners::Orders;
 use repr::{ClusterId, NodeId, ReplicaId, SqlError, SqlState, Timestamp};
@@ -50,6 +52,19 @@ pub struct DesiredGroup {
     pub voters: BTreeSet<NodeId>,
 }
 
+/// The replicas of all CLUSTERs that have a process on this node.
+pub(super) fn placed_replicas(env: &Env) -> Vec<ReplicaId> {
+    let (state, mut placed) = (env.storage().view(), vec![]);
+    for cluster in state.catalog().clusters.values() {
+        let wanted = DesiredPlacement::of(&state, cluster, env.node());
+        let here = wanted
+            .topologies(cluster.id)
+            .filter(|of| of.nodes.contains(&env.node()));
+        placed.extend(here.map(|of| of.replica));
+    }
+    placed
+}
+
 impl DesiredPlacement {
     /// `None`: the replica is not placed.
     pub fn topology(&self, cluster: ClusterId, replica: ReplicaId) -> Option<Topology> {
@@ -65,6 +80,12 @@ impl DesiredPlacement {
             nodes,
             workers: self.size_of(replica).workers,
         })
+    }
+
+    pub fn topologies(&self, cluster: ClusterId) -> impl Iterator<Item = Topology> {
+        self.replicas
+            .keys()
+            .filter_map(move |replica| self.topology(cluster, *replica))
     }
 
     fn size_of(&self, replica: ReplicaId) -> Size {
@@ -396,11 +417,9 @@ impl LocalCluster {
             self.stop_hosted(hosted).await;
         }
         let mut all = true;
-        for replica in wanted.replicas.keys() {
-            if let Some(topology) = wanted.topology(self.cluster, *replica)
-                && topology.nodes.contains(&me)
-            {
-                all &= self.host_replica(topology, self.size_of(wanted, *replica).memory_bytes_max);
+        for topology in wanted.topologies(self.cluster) {
+            if topology.nodes.contains(&me) {
+                all &= self.host_replica(wanted, topology);
             }
         }
         // Connectors run only beside a replica.
@@ -416,16 +435,27 @@ impl LocalCluster {
             .or_limit(memory.map(|memory| memory.cluster_limit()))
     }
 
-    fn host_replica(&self, topology: Topology, memory_bytes_max: Option<u64>) -> bool {
+    fn host_replica(&self, wanted: &DesiredPlacement, topology: Topology) -> bool {
         let replica = topology.replica;
+        let memory_bytes_max = self.size_of(wanted, replica).memory_bytes_max;
+        let is_sibling =
+            |other: &Topology| other.replica != replica && other.shape() == topology.shape();
+        let siblings = wanted.topologies(self.cluster).filter(is_sibling).collect();
         if let Some(hosted) = self.hosted(replica) {
             hosted.set_memory_bytes_max(memory_bytes_max);
+            hosted.set_siblings(siblings);
             return true;
         }
         let Shared {
             env, host, memory, ..
         } = &*self.shared;
-        match HostedReplica::start(env, host, topology, memory_bytes_max, memory.clone()) {
+        match HostedReplica::start(
+            env,
+            host,
+            (topology, siblings),
+            memory_bytes_max,
+            memory.clone(),
+        ) {
             Ok(hosted) => {
                 self.hosted.write().insert(replica, Arc::new(hosted));
                 true
@@ -441,6 +471,21 @@ impl LocalCluster {
     /// `None`: the replica is not placed.
     pub(super) fn topology(&self, replica: ReplicaId) -> Option<Topology> {
         self.wanted().borrow().topology(self.cluster, replica)
+    }
+
+    /// A copy counts as the build of a dataflow that no object has, so that a leaving replica waits for it.
+    pub(super) fn checkpoint_copies(&self) -> Vec<BuildProgress> {
+        let progress = |(replica, hosted): (&ReplicaId, &Arc<HostedReplica>)| {
+            Some(BuildProgress {
+                cluster: self.cluster,
+                replica: *replica,
+                dataflow: repr::GlobalId(0),
+                hydrated: false,
+                read_percent: 0,
+                bytes: hosted.copied_bytes()?,
+            })
+        };
+        self.hosted.read().iter().filter_map(progress).collect()
     }
 
     fn name_of(&self, replica: ReplicaId) -> String {

@@ -8,7 +8,7 @@
 mod cache_budget;
 
 use super::Clusters;
-use crate::replica::checkpoints::placed_manifests;
+use super::local_cluster::placed_replicas;
 use crate::replica::memory::{NodeMemory, Running, release_free_memory};
 use crate::replica::process::Process;
 use cache_budget::CacheBudget;
@@ -137,7 +137,7 @@ impl MemoryMonitor {
         self.memory
             .views()
             .remove_unused(&*self.clusters.shared.host.spawn, || {
-                placed_manifests(&self.clusters.shared.env)
+                placed_replicas(&self.clusters.shared.env)
             });
         let own = limit_bytes.saturating_sub(resident);
         let replicas = self.clusters.running_processes();

@@ -6,6 +6,7 @@ use super::leadership::Lead;
 use super::local_cluster::LocalCluster;
 use super::local_replica::{peek_for_replica, peek_replica_of, peek_without_hold};
 use super::{Clusters, PeekRequest, Rows, TransientQuery};
+use crate::replica::checkpoints::copy;
 use crate::replica::connection::NotAttached;
 use crate::replica::feed::{FEED_BYTES_MAX, Feed};
 use crate::replica::instance;
@@ -13,6 +14,7 @@ use crate::wire::{MessageReceiver, MessageSender};
 use bytes::Bytes;
 use host::BoxFuture;
 use mesh::{CallHandler, Caller, Refusal as Refused, Request, Stream, StreamHandler};
+use protocol::checkpoints::CopyCall;
 use protocol::cluster::{
     self, CALL_BYTES_MAX, ClusterInfoCall, ClustersLed, ComputeCall, FeedCall, PeekAnswer,
     PeekCall, ReplicaMessage, RowsCall, SubscribeCall, SubscribeMessage,
@@ -114,6 +116,17 @@ pub(super) fn serve(clusters: &Arc<Clusters>) {
         Kind::EXCHANGE,
         stream_from(clusters, serve_exchange),
     );
+    transport.serve_streams(
+        Lane::Bulk,
+        Kind::COPY_CHECKPOINT,
+        stream(clusters, serve_checkpoint),
+    );
+}
+
+async fn serve_checkpoint(clusters: Arc<Clusters>, call: CopyCall, stream: Stream) {
+    if let Some(memory) = &clusters.shared.memory {
+        copy::serve(&clusters.shared.env, memory.views().files(), call, stream).await;
+    }
 }
 
 async fn serve_invitation(clusters: Arc<Clusters>, from: Caller, call: Invitation, stream: Stream) {

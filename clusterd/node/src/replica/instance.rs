@@ -11,13 +11,15 @@ mod participant;
 
 use super::ReplicaContext;
 use super::build_id;
-use super::process::Process;
+use super::checkpoints::OpenCheckpoints;
+use super::process::ProcessGuard;
 use crate::wire::{MessageReceiver, MessageSender};
 use compute::{Halt, Link, MalformedMessage, ProcessConfig};
 use exchange::InboundStream;
 use host::{BoxFuture, TaskHandle};
 use mesh::{Caller, Message, Stream};
 use parking_lot::Mutex;
+use protocol::checkpoints::CheckpointId;
 use protocol::instance::{ExchangeCall, FromProcess, InstanceId, Invitation, ProcessOrder};
 use protocol::{Kind, Lane, cluster};
 use repr::NodeId;
@@ -167,7 +169,8 @@ pub async fn decline(stream: Stream, reason: impl Display) {
 struct OrderStream {
     node: NodeId,
     sender: MessageSender,
-    receiver: MessageReceiver,
+    /// One task receives while others send.
+    receiver: tokio::sync::Mutex<MessageReceiver>,
 }
 
 impl OrderStream {
@@ -175,7 +178,7 @@ impl OrderStream {
         OrderStream {
             node,
             sender: MessageSender::new(stream.sender),
-            receiver: MessageReceiver::new(stream.receiver),
+            receiver: MessageReceiver::new(stream.receiver).into(),
         }
     }
 
@@ -186,9 +189,11 @@ impl OrderStream {
             .map_err(|error| lost(self.node, error))
     }
 
-    async fn recv<T: DeserializeOwned>(&mut self) -> Result<T> {
+    async fn recv<T: DeserializeOwned>(&self) -> Result<T> {
         let message = self
             .receiver
+            .lock()
+            .await
             .next()
             .await
             .ok_or_else(|| lost(self.node, "closed"))?;
@@ -227,18 +232,9 @@ async fn in_time<T>(
     }
 }
 
-/// Halts the process when it is dropped.
-struct ProcessGuard(Arc<Process>);
-
-impl Drop for ProcessGuard {
-    fn drop(&mut self) {
-        self.0.halt();
-    }
-}
-
-/// Starts the workers, and lets the leader and readers find them.
 fn start_process(
     context: &ReplicaContext,
+    checkpoints: (OpenCheckpoints, Option<CheckpointId>),
     forward: impl Fn(&ProcessOrder) + Send + Sync + 'static,
 ) -> Result<(ProcessGuard, Vec<Link>)> {
     let (node, topology) = (context.transport.node(), &context.topology);
@@ -249,16 +245,11 @@ fn start_process(
         advance_every: ADVANCE_EVERY_PER_PEER * (topology.nodes.len() as u32 - 1),
         forward: Box::new(forward),
     };
-    let (process, links) =
-        Process::start(context, config).map_err(|source| InstanceError::Start { node, source })?;
-    context.process.store(Some(Arc::clone(&process)));
-    // The limit may have changed before the process was stored in the context.
-    process
-        .handle
-        .set_memory_bytes_max(context.standings.limit_bytes());
-    context.health.set_waiting(None);
+    let (process, links) = context
+        .start_process(config, checkpoints)
+        .map_err(|source| InstanceError::Start { node, source })?;
     tracing::info!(cluster = %topology.cluster, replica = %topology.replica, process = context.index, "a replica's process is connected");
-    Ok((ProcessGuard(process), links))
+    Ok((process, links))
 }
 
 /// Records why an instance has ended, and waits until its memory is free for the next one.

@@ -344,7 +344,9 @@ impl BuildAdmission {
                 policy: BuildPolicy::Refused(_),
                 ..
             } => *id,
-            ProcessOrder::Fail(_) | ProcessOrder::Command { .. } => return,
+            ProcessOrder::Fail(_) | ProcessOrder::Capture(..) | ProcessOrder::Command { .. } => {
+                return;
+            }
         };
         // Ids of temporary dataflows do not come again.
         if let Some(memory) = &self.memory

@@ -1,20 +1,23 @@
 //! A running process of a replica: its worker threads, the commits that they receive, and the
 //! leader's sessions.
 
-use super::checkpoints::{CheckpointStatus, Checkpointer};
+use super::checkpoints::{CheckpointStore, OpenCheckpoints, OtherProcess, Schedule};
 use super::connection::{NotAttached, Responses, Session, Sessions};
 use super::feed::Batches;
 use super::memory::{BuildAdmission, Running};
 use super::{ReplicaContext, Topology};
+use crate::env::Env;
 use compute::{Link, ProcessConfig, Replica, ReplicaConfig, ReplicaHandle};
 use host::metrics::BusyMeter;
 use host::{Clock, TaskHandle};
 use parking_lot::Mutex;
 use protocol::Epoch;
+use protocol::checkpoints::CheckpointId;
 use protocol::instance::ProcessOrder;
 use protocol::monitoring::ViewStorageReport;
 use repr::GlobalId;
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,17 +36,19 @@ pub struct Process {
     sessions: Arc<Sessions>,
     /// The task that passes every commit to it. It runs until it is aborted.
     feed: TaskHandle,
-    checkpoints: Option<(TaskHandle, Arc<Mutex<CheckpointStatus>>)>,
+    checkpoints: Option<Arc<CheckpointStore>>,
     /// Changes of subscriptions by session, until the leader opens the stream for them.
     unfetched: Mutex<BTreeMap<u64, Batches>>,
     standings: BuildAdmission,
 }
 
 impl Process {
-    /// Starts the workers and the task that passes every commit to them.
+    /// Starts the workers and the task that passes every commit to them. Dataflows resume from the
+    /// `common` one of the `open` checkpoints.
     pub(super) fn start(
         context: &ReplicaContext,
         process: ProcessConfig,
+        (open, common): (OpenCheckpoints, Option<CheckpointId>),
     ) -> io::Result<(Arc<Process>, Vec<Link>)> {
         let ReplicaContext {
             storage,
@@ -59,6 +64,8 @@ impl Process {
             memory_bytes_max: standings.limit_bytes(),
             node_memory_bytes: memory.map_or(0, |memory| memory.cluster_limit()),
             storage: views.map(|views| views.storage()),
+            // Every view has state on disk then, if not on the worker that chooses them.
+            checkpoints_all: views.is_some_and(|views| views.config().memory_bytes == Some(0)),
             ..ReplicaConfig::default()
         };
         let (state, listener) = storage.listen();
@@ -76,17 +83,11 @@ impl Process {
         let follow = follow(listener, handle.clone(), Arc::clone(&host.clock));
         let follow = BusyMeter::named("replica-feed").meter(follow);
         let feed = host.spawn.spawn("replica-feed", Box::pin(follow));
-        let checkpoints = views.filter(|_| topology.nodes.len() == 1).map(|views| {
-            let checkpointer = Checkpointer::open(context, views, &handle, &sessions);
-            let status = checkpointer.status();
-            (
-                host.spawn
-                    .spawn("replica-checkpoints", Box::pin(checkpointer.run())),
-                status,
-            )
-        });
+        if let Some(store) = &context.checkpoints {
+            store.resume(&handle, open, common);
+        }
         let process = Process {
-            checkpoints,
+            checkpoints: context.checkpoints.clone(),
             topology: Arc::clone(topology),
             handle,
             sessions,
@@ -95,6 +96,22 @@ impl Process {
             standings: standings.clone(),
         };
         Ok((Arc::new(process), links))
+    }
+
+    /// For process 0.
+    pub(super) async fn take_checkpoints(
+        &self,
+        env: &Arc<Env>,
+        others: Vec<OtherProcess>,
+    ) -> Infallible {
+        match &self.checkpoints {
+            Some(store) => {
+                Schedule::new(env, store, &self.handle, others)
+                    .run(&self.sessions)
+                    .await
+            }
+            None => std::future::pending().await,
+        }
     }
 
     /// The running dataflows, and those given up since the last call.
@@ -110,11 +127,10 @@ impl Process {
 
     /// Where the state of each view and index is.
     pub fn view_storage(&self) -> Vec<ViewStorageReport> {
-        let status = self
-            .checkpoints
-            .as_ref()
-            .map(|(_, status)| status.lock().clone());
-        let mut status = status.unwrap_or_default();
+        let store = self.checkpoints.as_ref();
+        store
+            .iter()
+            .for_each(|store| store.note_resumes(&self.handle));
         let lasting = self
             .handle
             .dataflows()
@@ -126,9 +142,9 @@ impl Process {
                 dataflow: of.id,
                 memory_bytes: of.bytes,
                 disk_bytes: of.disk_bytes,
-                checkpoint: status.times.remove(&of.id),
+                checkpoint: store.and_then(|store| store.time_of(of.id)),
                 resumed: of.is_resumed,
-                rebuild_reason: status.rebuilt.remove(&of.id),
+                rebuild_reason: store.and_then(|store| store.rebuild_reason(of.id)),
             })
             .collect()
     }
@@ -172,14 +188,25 @@ impl Process {
     pub(super) fn obey(&self, order: ProcessOrder) {
         self.standings.note(&order);
         self.sessions.obey(&self.handle, order);
+        self.checkpoints
+            .iter()
+            .for_each(|store| store.note_resumes(&self.handle));
     }
 
     /// Ends the leader's session, and has the workers stop between two of their steps.
     pub(super) fn halt(&self) {
         self.feed.abort();
-        self.checkpoints.iter().for_each(|(task, _)| task.abort());
         self.sessions.end();
         self.handle.halt();
+    }
+}
+
+/// Halts the process when it is dropped.
+pub(super) struct ProcessGuard(pub Arc<Process>);
+
+impl Drop for ProcessGuard {
+    fn drop(&mut self) {
+        self.0.halt();
     }
 }
 

@@ -20,7 +20,7 @@ pub struct ViewConfig {
     pub memory_bytes: Option<u64>,
     /// The least time between two checkpoints of a replica; zero turns them off.
     pub checkpoint_interval: Duration,
-    /// Describes the environment, the node and the program. Only checkpoints of the same origin are used.
+    /// Describes the environment. Only checkpoints of the same origin are used.
     pub origin: String,
 }
 
@@ -81,15 +81,17 @@ impl ViewSpace {
 
     /// Has another thread delete the files that are no longer needed, and the checkpoints of replicas that
     /// are no longer placed here.
-    pub fn remove_unused(&self, spawn: &dyn Spawn, placed: impl FnOnce() -> Vec<String>) {
+    pub fn remove_unused(&self, spawn: &dyn Spawn, placed: impl FnOnce() -> Vec<repr::ReplicaId>) {
         let mut stale = self.files.manifest_names();
         if self.files.bytes() == 0 && stale.is_empty() {
             return;
         }
         let (files, placed) = (self.files.clone(), placed());
-        stale.retain(|name| !placed.contains(name));
+        stale.retain(|name| !placed.contains(&name.replica));
         let remove = move || {
-            stale.iter().for_each(|name| files.remove_manifest(name));
+            stale
+                .into_iter()
+                .for_each(|name| files.remove_manifest(name));
             files.remove_unused();
         };
         drop(spawn.spawn_blocking("view-files", Box::new(remove)));

@@ -60,13 +60,19 @@ impl Pins {
             .is_some_and(|users| users.iter().any(|user| user.strong_count() > 0))
     }
 
-    /// The id of this process's next part, and its earlier ones that are in use.
-    pub fn own(&self) -> Option<(PartId, BTreeSet<PartId>)> {
+    /// Forgets the parts that are no longer in use.
+    pub(super) fn prune(&self) {
         let mut table = lock(&self.0);
         table.users.retain(|_, users| {
             users.retain(|user| user.strong_count() > 0);
             !users.is_empty()
         });
+    }
+
+    /// The id of this process's next part, and its earlier ones that are in use.
+    pub fn own(&self) -> Option<(PartId, BTreeSet<PartId>)> {
+        self.prune();
+        let table = lock(&self.0);
         let next = table.next?;
         Some((
             next,

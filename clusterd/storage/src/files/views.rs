@@ -2,11 +2,14 @@
 //! checkpoints.
 //!
 //! Its files are parts, and share the cache with those of tables. But all of them can be computed
-//! again, so they are neither copied nor backed up, and they leave room on the disk for the tables.
+//! again, so they are neither replicated nor backed up, and they leave room on the disk for the tables.
 
+mod copies;
 mod manifest;
+#[cfg(test)]
+mod tests;
 
-pub use manifest::Manifest;
+pub use manifest::{Manifest, ManifestName};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
@@ -15,7 +18,7 @@ use std::sync::{Arc, Mutex};
 
 use host::metrics::{IntCounter, counter};
 use parts::{Block, Caching, Extent, NewFile, Part, PartId, Result, Sizes, Store};
-use repr::{NodeId, SqlError, SqlState};
+use repr::{NodeId, ReplicaId, SqlError, SqlState};
 
 use super::PartFiles;
 use crate::listen::lock;
@@ -25,12 +28,7 @@ const TABLES_RESERVE_BYTES: u64 = 1 << 30;
 /// A compaction moves whole parts instead of rewriting them, so even short runs should have several.
 const PART_BYTES_MAX: usize = 8 << 20;
 /// No process has this incarnation, so the cache tells these parts from those of tables.
-const FIRST_ID: PartId = PartId {
-    era: 0,
-    node: NodeId(0),
-    incarnation: u64::MAX,
-    number: 0,
-};
+const INCARNATION: u64 = u64::MAX;
 
 /// Clones share the files.
 #[derive(Clone)]
@@ -47,12 +45,14 @@ struct Shared {
     /// The size of each complete file, and their sum.
     sizes: Mutex<BTreeMap<PartId, u64>>,
     bytes: AtomicU64,
-    /// By name. They keep their parts in use.
-    manifests: Mutex<BTreeMap<String, Arc<Manifest>>>,
+    /// They keep their parts in use.
+    manifests: Mutex<BTreeMap<ManifestName, Arc<Manifest>>>,
     /// Held while a manifest is written or removed.
     manifest_turn: Mutex<()>,
+    /// Held while unused files are deleted, so that a copy of a checkpoint does not count on one of them.
+    removal_turn: Mutex<()>,
     /// Why manifests were removed at the start.
-    damage: BTreeMap<String, String>,
+    damage: Mutex<BTreeMap<ReplicaId, String>>,
     disk_reads: IntCounter,
 }
 
@@ -61,6 +61,7 @@ impl ViewFiles {
     pub fn open(
         tables: &PartFiles,
         dir: PathBuf,
+        node: NodeId,
         limit_bytes: Option<u64>,
     ) -> io::Result<ViewFiles> {
         let written_bytes = counter(
@@ -73,7 +74,9 @@ impl ViewFiles {
         let mut damage = BTreeMap::new();
         let manifests = manifest::read_all(&files, &mut damage)?;
         let kept = || manifests.values().flat_map(|manifest| manifest.parts());
-        files.pins.watch(kept());
+        files
+            .pins
+            .watch(kept().filter(|_| !fault_injection::is("h115")));
         let sizes: BTreeMap<_, _> = kept().map(|part| (part.id, part.bytes)).collect();
         for id in files.names()?.iter().filter_map(|name| PartId::parse(name)) {
             if !sizes.contains_key(&id) {
@@ -84,18 +87,23 @@ impl ViewFiles {
         let number = sizes.keys().fold(files.host.clock.wall_us(), |next, id| {
             next.max(id.number + 1)
         });
-        files.pins.start_at(PartId { number, ..FIRST_ID });
+        files.pins.start_at(PartId {
+            era: 0,
+            node,
+            incarnation: INCARNATION,
+            number,
+        });
         Ok(ViewFiles {
             is_optional: false,
             shared: Arc::new(Shared {
                 files,
                 limit_bytes,
-
                 bytes: AtomicU64::new(sizes.values().sum()),
                 sizes: Mutex::new(sizes),
                 manifests: Mutex::new(manifests),
                 manifest_turn: Mutex::default(),
-                damage,
+                removal_turn: Mutex::default(),
+                damage: Mutex::new(damage),
                 disk_reads: counter(
                     "clusterd_view_block_reads_total",
                     "Blocks of dataflows that were read from disk.",
@@ -142,9 +150,10 @@ impl ViewFiles {
             bytes,
             ..
         } = &*self.shared;
-        let (next, in_use) = files.pins.own().expect("the first id has been set");
+        let _turn = lock(&self.shared.removal_turn);
+        files.pins.prune();
         let unused: Vec<_> = lock(sizes)
-            .extract_if(..next, |id, _| !in_use.contains(id))
+            .extract_if(.., |id, _| !files.pins.is_in_use(*id))
             .collect();
         for (id, size) in unused {
             match files.remove(id) {
@@ -157,6 +166,15 @@ impl ViewFiles {
         }
     }
 
+    fn add_file(&self, part: &Part) {
+        if lock(&self.shared.sizes)
+            .insert(part.id, part.bytes)
+            .is_none()
+        {
+            self.shared.bytes.fetch_add(part.bytes, Relaxed);
+        }
+    }
+
     fn check_room(&self) -> Result<()> {
         if self.has_room() {
             return Ok(());
@@ -164,7 +182,7 @@ impl ViewFiles {
         self.remove_unused();
         if !self.is_optional && !self.has_room() {
             self.manifest_names()
-                .iter()
+                .into_iter()
                 .for_each(|name| self.remove_manifest(name));
             self.remove_unused();
         }
@@ -239,8 +257,7 @@ impl NewFile for NewViewFile {
 
     fn finish(self: Box<Self>, part: &Arc<Part>) -> Result<()> {
         // Before the rename, because the file may exist even after an error.
-        self.views.shared.bytes.fetch_add(part.bytes, Relaxed);
-        lock(&self.views.shared.sizes).insert(part.id, part.bytes);
+        self.views.add_file(part);
         self.file.finish(part).map_err(in_views)
     }
 }

@@ -9,7 +9,7 @@
 //! no operator shows has none: grouping sets, for example, look like any union of aggregates. The
 //! leader finds those plans because they differ from the ones that this release makes.
 
-use crate::optimize::bind::dataflow_exprs_mut;
+use plan::lir::dataflow_exprs_mut;
 use plan::lir::{Dataflow, Node};
 use plan::{AggregateFunc, Func, ScalarExpr};
 use repr::Level;

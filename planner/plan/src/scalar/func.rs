@@ -28,6 +28,7 @@ mod compare;
 mod enumeration;
 mod inet;
 mod json;
+mod libraries;
 mod number;
 mod sequence;
 mod session;

@@ -1,12 +1,14 @@
 //! Any process but the first: joins the instances that it is invited to, and obeys their orders.
 
 use super::exchange::{self, AcceptQueue};
-use super::{InstanceError, OrderStream, Result, clean_up, in_time, start_process};
+use super::{InstanceError, OrderStream, Result, clean_up, start_process};
 use crate::replica::ReplicaContext;
+use crate::replica::checkpoints::{OpenCheckpoints, Writer};
 use crate::replica::health::HEARTBEAT_EVERY;
 use crate::replica::process::Process;
 use mesh::Stream;
 use protocol::Command;
+use protocol::checkpoints::CheckpointId;
 use protocol::instance::{FromProcess, InstanceId, ProcessOrder, ToProcess};
 use repr::NodeId;
 use std::convert::Infallible;
@@ -42,28 +44,74 @@ async fn run_instance(
     stream: Stream,
     accept_queue: &mut AcceptQueue,
 ) -> Result<Infallible> {
-    let mut first = OrderStream::new(context.topology.nodes[0], stream);
-    first
-        .send(&FromProcess::Accepted {
-            suspects: context.standings.suspects(),
-        })
-        .await?;
-    let ToProcess::Connect = in_time(context, first.node, first.recv()).await? else {
-        return Err(first.out_of_order());
-    };
+    let first = OrderStream::new(context.topology.nodes[0], stream);
+    let checkpoints = accept(context, &first).await?;
     let streams = exchange::connect(context, instance, accept_queue).await?;
-    let (process, links) = start_process(context, |_| {})?;
+    let (process, links) = start_process(context, checkpoints, |_| {})?;
+    let writer = Writer::new(
+        &context.env,
+        context.checkpoints.as_ref(),
+        &process.0.handle,
+    );
     first.send(&FromProcess::Connected).await?;
     tokio::select! {
         biased;
-        ended = obey(context, &mut first, &process.0) => ended,
+        ended = obey(context, &first, &process.0) => ended,
         ended = exchange::carry(context, links, streams) => ended,
+        ended = write_checkpoints(writer, &first) => ended,
+    }
+}
+
+/// Returns the checkpoints of this process, and the one that all resume from. Copies may take long, so only
+/// the end of the stream or a later invitation ends the wait.
+async fn accept(
+    context: &ReplicaContext,
+    first: &OrderStream,
+) -> Result<(OpenCheckpoints, Option<CheckpointId>)> {
+    loop {
+        let open = context.open_checkpoints();
+        let checkpoints = open
+            .iter()
+            .map(|(id, checkpoint)| (*id, checkpoint.summary()))
+            .collect();
+        first
+            .send(&FromProcess::Accepted {
+                suspects: context.standings.suspects(),
+                checkpoints,
+            })
+            .await?;
+        match first.recv().await? {
+            ToProcess::Connect(common) => {
+                let own = open
+                    .keys()
+                    .next()
+                    .copied()
+                    .filter(|_| fault_injection::is("h110"));
+                return Ok((open, own.or(common)));
+            }
+            ToProcess::Copy(node, call) => {
+                if let Some(mut offer) = context.request_checkpoint(node, call).await {
+                    context.copy_checkpoint(&mut offer).await;
+                }
+            }
+            ToProcess::Order { .. } | ToProcess::Heartbeat { .. } | ToProcess::Keep(_) => {
+                return Err(first.out_of_order());
+            }
+        }
+    }
+}
+
+async fn write_checkpoints(mut writer: Writer, first: &OrderStream) -> Result<Infallible> {
+    loop {
+        let (id, checkpoint) = writer.captured().await;
+        let is_durable = writer.write(id, checkpoint).await;
+        first.send(&FromProcess::Written { id, is_durable }).await?;
     }
 }
 
 async fn obey(
     context: &ReplicaContext,
-    first: &mut OrderStream,
+    first: &OrderStream,
     process: &Process,
 ) -> Result<Infallible> {
     // The later of the two log indexes at the last heartbeat.
@@ -87,7 +135,11 @@ async fn obey(
                 );
                 due = own.max(applied);
             }
-            ToProcess::Connect => return Err(first.out_of_order()),
+            ToProcess::Keep(id) => context
+                .checkpoints
+                .iter()
+                .for_each(|store| store.keep_only(id)),
+            ToProcess::Connect(_) | ToProcess::Copy(..) => return Err(first.out_of_order()),
         }
     }
 }

@@ -1,13 +1,13 @@
 //! Manifests: the files that name the runs of checkpoints. Each is its encoding, followed by the XXH3 of
-//! that in 8 bytes, and is replaced by a rename.
+//! that in 8 bytes, and gets its name by a rename.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::Arc;
+use std::{fmt, io};
 
 use host::OpenMode;
 use parts::{Checksum, Part, Run};
-use repr::codec;
+use repr::{ReplicaId, Timestamp, codec};
 
 use super::ViewFiles;
 use crate::files::{PartFiles, TEMPORARY};
@@ -17,7 +17,33 @@ const SUFFIX: &str = ".checkpoint";
 const VERSION: u8 = 1;
 const BYTES_MAX: usize = 256 << 20;
 
+/// Its text is the name of the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ManifestName {
+    pub replica: ReplicaId,
+    pub checkpoint: u64,
+}
+
+impl ManifestName {
+    fn parse(file: &str) -> Option<ManifestName> {
+        let (replica, checkpoint) = file.strip_suffix(SUFFIX)?.split_once('-')?;
+        let name = ManifestName {
+            replica: ReplicaId(replica.parse().ok()?),
+            checkpoint: u64::from_str_radix(checkpoint, 16).ok()?,
+        };
+        (name.to_string() == file).then_some(name)
+    }
+}
+
+impl fmt::Display for ManifestName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{:x}{SUFFIX}", self.replica.0, self.checkpoint)
+    }
+}
+
+#[derive(Clone)]
 pub struct Manifest {
+    pub time: Timestamp,
     /// Describes everything that the reader must have in common with the writer.
     pub origin: String,
     /// The meaning of the runs.
@@ -26,73 +52,100 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    pub(super) fn parts(&self) -> impl Iterator<Item = &Arc<Part>> {
+    pub fn encode(&self) -> Vec<u8> {
+        let Manifest {
+            time,
+            origin,
+            description,
+            runs,
+        } = self;
+        let mut bytes = codec::encode(VERSION, &(origin, time, description, runs));
+        bytes.extend(checksum(&bytes));
+        bytes
+    }
+
+    pub fn decode(bytes: &[u8]) -> io::Result<Manifest> {
+        let checked = bytes
+            .split_last_chunk()
+            .filter(|(body, sum)| checksum(body) == **sum);
+        let (body, _) = checked.ok_or_else(|| io::Error::other("its checksum is wrong"))?;
+        let (origin, time, description, runs) =
+            codec::decode(VERSION..=VERSION, BYTES_MAX, body).map_err(io::Error::other)?;
+        Ok(Manifest {
+            time,
+            origin,
+            description,
+            runs,
+        })
+    }
+
+    pub fn parts(&self) -> impl Iterator<Item = &Arc<Part>> {
         self.runs.iter().flat_map(Run::parts)
     }
 }
 
 impl ViewFiles {
-    pub fn manifest(&self, name: &str) -> Option<Arc<Manifest>> {
-        lock(&self.shared.manifests).get(name).cloned()
+    pub fn manifest(&self, name: ManifestName) -> Option<Arc<Manifest>> {
+        lock(&self.shared.manifests).get(&name).cloned()
     }
 
-    /// Why the manifest was removed at the start, if it was.
-    pub fn manifest_damage(&self, name: &str) -> Option<&str> {
-        self.shared.damage.get(name).map(String::as_str)
+    /// Why a manifest of the replica was removed at the start, if one was. It is told only once.
+    pub fn take_damage(&self, replica: ReplicaId) -> Option<String> {
+        lock(&self.shared.damage).remove(&replica)
     }
 
-    pub fn manifest_names(&self) -> Vec<String> {
-        lock(&self.shared.manifests).keys().cloned().collect()
+    pub fn manifest_names(&self) -> Vec<ManifestName> {
+        lock(&self.shared.manifests).keys().copied().collect()
     }
 
-    /// Replaces a manifest durably, and only then lets go of the parts of the old one. It blocks.
-    pub fn put_manifest(&self, name: &str, manifest: Manifest) -> io::Result<()> {
-        let Manifest {
-            origin,
-            description,
-            runs,
-        } = &manifest;
-        let mut bytes = codec::encode(VERSION, &(origin, description, runs));
-        bytes.extend(checksum(&bytes));
+    /// The manifests of one replica, with the numbers of their checkpoints.
+    pub fn manifests_of(&self, replica: ReplicaId) -> Vec<(u64, Arc<Manifest>)> {
+        let all = lock(&self.shared.manifests);
+        let own = all.iter().filter(|(name, _)| name.replica == replica);
+        own.map(|(name, manifest)| (name.checkpoint, Arc::clone(manifest)))
+            .collect()
+    }
+
+    /// Writes a manifest durably. It blocks.
+    pub fn put_manifest(&self, name: ManifestName, manifest: Manifest) -> io::Result<()> {
+        let bytes = manifest.encode();
         let (disk, dir) = (&self.shared.files.host.disk, &self.shared.files.dir);
-        let temporary = dir.join(format!("{name}{SUFFIX}{TEMPORARY}"));
+        let temporary = dir.join(format!("{name}{TEMPORARY}"));
         let _turn = lock(&self.shared.manifest_turn);
         disk.create_dir_all(dir)?;
         let file = disk.open(&temporary, OpenMode::CreateNew)?;
         let written = file.write_at(0, &bytes).and_then(|()| file.sync_data());
-        let renamed =
-            written.and_then(|()| disk.rename(&temporary, &dir.join(format!("{name}{SUFFIX}"))));
+        let renamed = written.and_then(|()| disk.rename(&temporary, &dir.join(name.to_string())));
         renamed.inspect_err(|_| drop(disk.remove(&temporary)))?;
-        disk.sync_dir(dir)?;
-        lock(&self.shared.manifests).insert(name.to_owned(), Arc::new(manifest));
+        if !fault_injection::is("h114") {
+            disk.sync_dir(dir)?;
+        }
+        lock(&self.shared.manifests).insert(name, Arc::new(manifest));
         Ok(())
     }
 
     /// It blocks. A file that stays after an error is removed at the next start, because it lacks its parts.
-    pub fn remove_manifest(&self, name: &str) {
+    pub fn remove_manifest(&self, name: ManifestName) {
         let (files, _turn) = (&self.shared.files, lock(&self.shared.manifest_turn));
-        let _ = files
-            .host
-            .disk
-            .remove(&files.dir.join(format!("{name}{SUFFIX}")));
-        lock(&self.shared.manifests).remove(name);
+        let _ = files.host.disk.remove(&files.dir.join(name.to_string()));
+        lock(&self.shared.manifests).remove(&name);
     }
 }
 
 /// The manifests that are intact and have all their parts. The others are removed.
 pub(super) fn read_all(
     files: &PartFiles,
-    damage: &mut BTreeMap<String, String>,
-) -> io::Result<BTreeMap<String, Arc<Manifest>>> {
+    damage: &mut BTreeMap<ReplicaId, String>,
+) -> io::Result<BTreeMap<ManifestName, Arc<Manifest>>> {
     let mut manifests = BTreeMap::new();
     for file in files.names()? {
-        let Some(name) = file.strip_suffix(SUFFIX) else {
+        let Some(name) = ManifestName::parse(&file) else {
             continue;
         };
         match read(files, &file) {
-            Ok(manifest) => drop(manifests.insert(name.to_owned(), Arc::new(manifest))),
+            Ok(manifest) => drop(manifests.insert(name, Arc::new(manifest))),
             Err(error) => {
-                damage.insert(name.to_owned(), error.to_string());
+                damage.insert(name.replica, error.to_string());
                 files.host.disk.remove(&files.dir.join(file))?;
             }
         }
@@ -101,18 +154,7 @@ pub(super) fn read_all(
 }
 
 fn read(files: &PartFiles, file: &str) -> io::Result<Manifest> {
-    let bytes = files.host.disk.read(&files.dir.join(file))?;
-    let checked = bytes
-        .split_last_chunk()
-        .filter(|(body, sum)| checksum(body) == **sum);
-    let (body, _) = checked.ok_or_else(|| io::Error::other("its checksum is wrong"))?;
-    let (origin, description, runs) =
-        codec::decode(VERSION..=VERSION, BYTES_MAX, body).map_err(io::Error::other)?;
-    let manifest = Manifest {
-        origin,
-        description,
-        runs,
-    };
+    let manifest = Manifest::decode(&files.host.disk.read(&files.dir.join(file))?)?;
     for part in manifest.parts() {
         let len = files
             .host

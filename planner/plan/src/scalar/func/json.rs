@@ -10,7 +10,7 @@ mod build;
 mod cast;
 mod collect;
 mod edit;
-mod path;
+pub(super) mod path;
 mod rows;
 mod search;
 

@@ -13,7 +13,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 // Arguments: value, path [, variables [, whether errors are silent]].
-pub(super) static TABLE: &[FuncDef] = &[
+pub(crate) static TABLE: &[FuncDef] = &[
     FuncDef::fallible("jsonb_path_exists", |ctx, _, a, _| {
         exists(ctx, a, is_silent(a))
     })

@@ -95,7 +95,7 @@ static FLOAT8: [FuncDef; 6] = arithmetic!(
     "float8abs"
 );
 
-static MATH: &[FuncDef] = &[
+pub(crate) static MATH: &[FuncDef] = &[
     FuncDef::strict("dceil", |_, _, a, _| {
         Ok(Datum::Float64(a[0].unwrap_float64().ceil()))
     }),

@@ -1,0 +1,149 @@
+//! Checkpoints of replicas with several processes, and their copies on new replicas.
+
+use super::*;
+use crate::support::mesh::form_with;
+use harness::mesh::Mesh;
+use tempfile::TempDir;
+
+/// The place of the node that is killed. Sessions use the first one.
+const VICTIM: usize = 2;
+
+/// Three nodes, and a session whose CLUSTER `c` has these options. They name nodes by place, as `#2`.
+async fn with_cluster(options: &str, adjust: fn(Launch) -> Launch) -> (Mesh, Sql, TempDir) {
+    let (mesh, dir) = form_with(3, adjust).await;
+    let sql = mesh.sql(0).await.unwrap();
+    let create = format!(
+        "create cluster c (replication factor 1, {})",
+        with_ids(&mesh, options)
+    );
+    all(&sql, &[&create, "set cluster = c", TABLES]).await;
+    (mesh, sql, dir)
+}
+
+fn with_ids(mesh: &Mesh, text: &str) -> String {
+    (0..3).fold(text.to_owned(), |text, place| {
+        text.replace(&format!("#{place}"), &mesh.id(place).to_string())
+    })
+}
+
+/// Waits until the processes have this many dataflows together, and the condition holds for all.
+async fn await_all(sql: &Sql, dataflows: usize, condition: &str) {
+    let query = format!(
+        "select count(*), bool_and(({condition}) is true) from mz_internal.mz_view_storage"
+    );
+    soon(sql, &query, &format!("{dataflows}|t")).await;
+}
+
+const HAS_CHECKPOINT: &str = "checkpoint_age_seconds is not null";
+
+#[test]
+#[ignore = "slow"]
+fn all_processes_resume_when_one_has_failed() {
+    run(async {
+        let (mut mesh, sql, dir) =
+            with_cluster("processes 2, workers 2, placement (#1, #2)", on_disk).await;
+        create_views(&sql).await;
+        await_all(&sql, 8, HAS_CHECKPOINT).await;
+        mesh.node_mut(VICTIM).kill9();
+        let (views, saved) = (
+            mesh.node(VICTIM).data_dir().join("views"),
+            dir.path().join("saved"),
+        );
+        std::fs::create_dir(&saved).unwrap();
+        for file in files_in(&views) {
+            std::fs::copy(&file, saved.join(file.file_name().unwrap())).unwrap();
+        }
+        all(
+            &sql,
+            &["update events set amount = -amount where id % 7 = 0"],
+        )
+        .await;
+        outlast_read_window(&sql).await;
+        mesh.spawn(VICTIM).unwrap();
+        await_all(&sql, 8, "resumed and checkpoint_age_seconds < 8").await;
+        all(&sql, &["delete from events where id % 3 = 0"]).await;
+        assert_right(&sql).await;
+
+        // Now the two have different checkpoints.
+        mesh.node_mut(VICTIM).kill9();
+        std::fs::remove_dir_all(&views).unwrap();
+        std::fs::rename(saved, views).unwrap();
+        mesh.spawn(VICTIM).unwrap();
+        await_all(
+            &sql,
+            8,
+            "not resumed and rebuild_reason like 'another process%'",
+        )
+        .await;
+        assert_right(&sql).await;
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_checkpoint_stays_until_all_processes_have_written_the_next() {
+    run(async {
+        let (mut mesh, sql, dir) = with_cluster("processes 2, placement (#1, #2)", |launch| {
+            launch.args(&["--checkpoint-seconds", "1"])
+        })
+        .await;
+        // It stays in memory, so only checkpoints need the directory.
+        all(
+            &sql,
+            &["create materialized view wide as select id, repeat(id::text, 9000) from events"],
+        )
+        .await;
+        await_all(&sql, 2, HAS_CHECKPOINT).await;
+        let second = "select node from mz_internal.mz_cluster_replica_processes where cluster = 'c' and process = 1";
+        let second = mesh
+            .place(column(&sql, second).await.parse().unwrap())
+            .unwrap();
+        let (views, saved) = (
+            mesh.node(second).data_dir().join("views"),
+            dir.path().join("saved"),
+        );
+        std::fs::rename(&views, &saved).unwrap();
+        std::fs::write(&views, "no directory").unwrap();
+        all(&sql, &["delete from events where id > 990"]).await;
+        said(mesh.node(3 - second), "keeping the previous checkpoint");
+        mesh.node_mut(second).kill9();
+        std::fs::remove_file(&views).unwrap();
+        std::fs::rename(saved, views).unwrap();
+        mesh.spawn(second).unwrap();
+        await_all(&sql, 2, "resumed").await;
+        soon(&sql, "select count(*) from wide", "990").await;
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_new_replica_copies_a_checkpoint() {
+    for (processes, before, after) in [(1, "#2", "#0"), (2, "#1, #2", "#0, #1")] {
+        run(async {
+            let (mesh, sql, _dir) = with_cluster(
+                &format!("processes {processes}, placement ({before})"),
+                on_disk,
+            )
+            .await;
+            create_views(&sql).await;
+            await_all(&sql, 4 * processes, HAS_CHECKPOINT).await;
+            let moving = with_ids(&mesh, &format!("alter cluster c set (placement ({after}))"));
+            all(
+                &sql,
+                &[
+                    "update events set amount = -amount where id % 7 = 0",
+                    &moving,
+                ],
+            )
+            .await;
+            await_all(&sql, 4 * processes, "resumed").await;
+            all(&sql, &["delete from events where id % 3 = 0"]).await;
+            assert_right(&sql).await;
+
+            // Other workers have other keys.
+            all(&sql, &["alter cluster c set (workers 3)"]).await;
+            await_all(&sql, 4 * processes, "not resumed").await;
+            assert_right(&sql).await;
+        });
+    }
+}
