@@ -1,6 +1,6 @@
 //! Checkpoints: the traces of some dataflows at one time, from which a new process resumes them.
 //!
-//! The workers capture the traces (`worker/checkpoints.rs`), and a [`CheckpointWriter`] stores them. The
+//! The workers capture the traces (`worker/capture.rs`), and a [`CheckpointWriter`] stores them. The
 //! history of the tables is the redo log: a resumed dataflow reads only their changes after the
 //! checkpoint's time. A checkpoint is optional. In any doubt a dataflow is built from its tables.
 
@@ -38,7 +38,7 @@ struct DataflowState<Trace> {
     imports: Vec<GlobalId>,
     /// The time from which its exports can be read, or why it cannot resume.
     since: Result<T, String>,
-    /// The versions of those that it uses.
+    /// The libraries that its plan uses, with their versions.
     libraries: BTreeMap<Library, String>,
     /// See [`crate::trace::registry::TraceRegistry::note_failed_operand`].
     has_failed_operands: bool,
@@ -50,7 +50,7 @@ struct DataflowState<Trace> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckpointMember {
     pub id: GlobalId,
-    /// Its number in timely.
+    /// The dataflow's number in timely.
     pub(crate) dataflow: usize,
     /// Grows with each write to its tables, and with time if it has a temporal filter.
     pub(crate) changed_before: T,

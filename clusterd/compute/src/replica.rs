@@ -211,7 +211,6 @@ impl ReplicaHandle {
                 fits.and_then(|()| self.may_resume(dataflow, resumption.time(), policy));
             *outcome = Some(may_resume.map_err(|reason| reason.to_string()));
         }
-        lock(&self.inner.resumes).extend(outcome.clone().map(|outcome| (*id, outcome)));
         let resume = resumption.take(*id, *outcome == Some(Ok(())));
         let snapshots = match (veto, &resume) {
             _ if matches!(policy, BuildPolicy::Refused(_)) => Ok(Snapshots::new()),
@@ -221,6 +220,17 @@ impl ReplicaHandle {
                 .map_err(|error| not_readable(&error)),
             (None, None) => self.snapshots(dataflow),
         };
+        let has_inputs = |()| {
+            snapshots
+                .as_ref()
+                .map(drop)
+                .map_err(|error| error.message.clone())
+        };
+        lock(&self.inner.resumes).extend(
+            outcome
+                .clone()
+                .map(|outcome| (*id, outcome.and_then(has_inputs))),
+        );
         if is_first {
             let Shape { processes, workers } = self.inner.shape;
             for (shard, snapshot) in snapshots.iter().flatten() {

@@ -12,7 +12,7 @@ use crate::{MEMORY_LIMIT_BYTES_MIN, WORKERS_MAX};
 
 /// A pool node stores the log, a snapshot, and what its sources are loading.
 const DISK_BYTES_MIN: u64 = 20 << 30;
-/// Views may take half of the disk, which is then ten times the memory that they may take.
+/// Views may take half of the disk, which is then at least ten times the memory that they may take.
 const DISK_PER_MEMORY: u64 = 8;
 const NAME_BYTES_MAX: usize = 63;
 

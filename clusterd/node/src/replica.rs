@@ -15,7 +15,7 @@ pub mod view_space;
 use crate::env::Env;
 use arc_swap::ArcSwapOption;
 use catalog::Cluster;
-use checkpoints::copy::Offer;
+use checkpoints::copy::CheckpointOffer;
 use checkpoints::{CheckpointStore, OpenCheckpoints};
 use compute::{Link, ProcessConfig, Shape};
 use health::Health;
@@ -107,11 +107,11 @@ impl ReplicaContext {
     }
 
     /// Asks the node for this process's share of another replica's checkpoint.
-    async fn request_checkpoint(&self, node: NodeId, call: CopyCall) -> Option<Offer> {
-        Offer::request(&self.env, self.checkpoints.as_ref()?, node, call).await
+    async fn request_checkpoint(&self, node: NodeId, call: CopyCall) -> Option<CheckpointOffer> {
+        CheckpointOffer::request(&self.env, self.checkpoints.as_ref()?, node, call).await
     }
 
-    async fn copy_checkpoint(&self, offer: &mut Offer) {
+    async fn copy_checkpoint(&self, offer: &mut CheckpointOffer) {
         if let Some(store) = &self.checkpoints {
             self.health.set_waiting(Some(
                 "it copies the checkpoint of another replica".to_owned(),
@@ -188,12 +188,7 @@ impl HostedReplica {
             env: Arc::clone(env),
             siblings: Mutex::new(siblings),
             checkpoints: memory.as_ref().map(|memory| {
-                Arc::new(CheckpointStore::new(
-                    memory.views(),
-                    &storage,
-                    &topology,
-                    index,
-                ))
+                Arc::new(CheckpointStore::new(memory.views(), env, &topology, index))
             }),
             memory: memory.clone(),
             standings: BuildAdmission::new(

@@ -20,6 +20,6 @@ pub type CheckpointSummary = BTreeMap<GlobalId, Result<Timestamp, String>>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyCall {
     pub replica: ReplicaId,
-    /// `None`: any that is complete.
+    /// `None`: the oldest that the node has.
     pub id: Option<CheckpointId>,
 }

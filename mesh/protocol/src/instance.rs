@@ -66,11 +66,11 @@ pub enum FromProcess {
     Accepted {
         /// Dataflows that ran out of memory on this node, or were being built when it ended.
         suspects: Vec<GlobalId>,
-        /// Those that it can resume from.
+        /// The checkpoints that the process can resume from.
         checkpoints: BTreeMap<CheckpointId, CheckpointSummary>,
     },
     Connected,
-    /// Its share of a checkpoint is durable, or will never be.
+    /// The process's share of a checkpoint is durable, or will never be.
     Written {
         id: CheckpointId,
         is_durable: bool,

@@ -45,8 +45,6 @@ use timely::dataflow::operators::generic::Operator;
 /// The state of a group and how it changes. The output must follow from the group's rows alone.
 pub trait GroupLogic: 'static {
     type State: Default;
-    /// Whether the state consists of `heads`.
-    const IS_PARTIAL: bool = false;
     /// Whether loading a row costs more with each copy of it.
     const COUNTS_COPIES: bool = true;
 
@@ -78,6 +76,11 @@ pub trait GroupLogic: 'static {
     /// The heads of a state that has only some rows of its group: one for each section (see `ordered`).
     fn heads(_state: &mut Self::State) -> &mut [Head] {
         &mut []
+    }
+
+    /// If states have heads: their number, and the rows for which each new one is made.
+    fn new_heads(&self) -> Option<(usize, usize)> {
+        None
     }
 
     /// The number of rows that each head needs for the output.

@@ -210,7 +210,6 @@ impl TopK {
 
 impl GroupLogic for TopK {
     type State = Group;
-    const IS_PARTIAL: bool = true;
     const COUNTS_COPIES: bool = false;
 
     fn apply_row(&mut self, state: &mut Group, row: RowRef<'_>, diff: WideDiff) {
@@ -223,6 +222,10 @@ impl GroupLogic for TopK {
 
     fn heads(state: &mut Group) -> &mut [Head] {
         state.head.as_mut_slice()
+    }
+
+    fn new_heads(&self) -> Option<(usize, usize)> {
+        Some((1, self.head_rows))
     }
 
     /// One row at least, because only a group that exists has the error of its limit.

@@ -9,6 +9,7 @@ use super::merged::MergedRows;
 use super::resources::{Job, Resources};
 use super::{RowBatch, TraceBatch};
 use crate::data::key::Key;
+use crate::data::ordered;
 use crate::data::types::{WideDiff, total};
 use crate::pace::Stall;
 use differential_dataflow::trace::BatchReader;
@@ -27,8 +28,12 @@ pub enum Selection {
     /// Ascending, and without duplicates.
     Keys(Arc<[Key]>),
     KeysOf(RowBatch),
-    /// As `Keys`, up to this many values of each that have not been deleted.
-    FirstValues(Arc<[Key]>, usize),
+    /// As `Keys`, but of each section (see `ordered`) only the first values that have not been deleted.
+    Heads {
+        keys: Arc<[Key]>,
+        sections: usize,
+        values: usize,
+    },
     ValuesFrom(Key, Row),
 }
 
@@ -64,13 +69,13 @@ impl Chunks {
             Selection::From(key) => {
                 (scan.range.start, scan.caching) = (key.as_ref().as_bytes().to_vec(), Caching::Keep)
             }
-            Selection::Keys(keys) | Selection::FirstValues(keys, _) if keys.is_empty() => {
+            Selection::Keys(keys) | Selection::Heads { keys, .. } if keys.is_empty() => {
                 return Chunks::Done;
             }
             // The scan has no rows until it restarts at the first key.
             Selection::Keys(_)
             | Selection::KeysOf(_)
-            | Selection::FirstValues(..)
+            | Selection::Heads { .. }
             | Selection::ValuesFrom(..) => {
                 (scan.range.end, scan.caching) = (Some(vec![]), Caching::Keep)
             }
@@ -80,7 +85,7 @@ impl Chunks {
             rows,
             selection,
             next_key: 0,
-            values: 0,
+            head: (0, 0),
             blocks: 1,
         })
         .start(resources)
@@ -110,8 +115,8 @@ pub struct ChunkReader {
     rows: MergedRows,
     selection: Selection,
     next_key: usize,
-    /// The values of the current key that have been read, without deleted ones.
-    values: usize,
+    /// The section that is being read, and the number of its values so far, without deleted ones.
+    head: (usize, usize),
     /// The size of the next chunk.
     blocks: usize,
 }
@@ -136,18 +141,44 @@ impl ChunkReader {
     fn read(&mut self, bytes_max: usize, chunk: &mut BatchBuilder) -> parts::Result<bool> {
         let mut bytes = 0;
         while bytes < bytes_max {
-            if !matches!(self.selection, Selection::FirstValues(_, count) if count == self.values)
-                && let Some(row) = self.rows.next_row()?
-            {
-                self.values += usize::from(total(row.updates) != WideDiff::ZERO);
+            if let Some(row) = self.rows.next_row()? {
                 bytes += row.weight();
                 chunk.push(row.key, row.value, row.updates);
-                continue;
+                let Selection::Heads {
+                    keys,
+                    sections,
+                    values,
+                } = &self.selection
+                else {
+                    continue;
+                };
+                let section = ordered::section(row.value);
+                let before = if section == self.head.0 {
+                    self.head.1
+                } else {
+                    0
+                };
+                self.head = (
+                    section,
+                    before + usize::from(total(row.updates) != WideDiff::ZERO),
+                );
+                if self.head.1 < *values {
+                    continue;
+                }
+                if section + 1 < *sections {
+                    let (key, next) = (
+                        keys[self.next_key - 1].as_ref(),
+                        ordered::section_start(section + 1),
+                    );
+                    self.rows
+                        .restart_at_value(key.as_bytes(), next.as_bytes())?;
+                    continue;
+                }
             }
             let key = match &self.selection {
                 Selection::All | Selection::From(_) => None,
                 Selection::ValuesFrom(key, _) => (self.next_key == 0).then(|| key.as_ref()),
-                Selection::Keys(keys) | Selection::FirstValues(keys, _) => {
+                Selection::Keys(keys) | Selection::Heads { keys, .. } => {
                     keys.get(self.next_key).map(Key::as_ref)
                 }
                 Selection::KeysOf(batch) => batch.keys.get(self.next_key),
@@ -161,7 +192,7 @@ impl ChunkReader {
             } else {
                 self.rows.restart_at(key.as_bytes())?;
             }
-            (self.next_key, self.values) = (self.next_key + 1, 0);
+            (self.next_key, self.head) = (self.next_key + 1, (0, 0));
         }
         Ok(true)
     }

@@ -76,6 +76,11 @@ impl TraceRegistry {
         )
     }
 
+    /// Whether every restored trace has been registered.
+    pub fn has_all_restored(&self) -> bool {
+        self.restored.borrow().len() == 0
+    }
+
     /// No update at this time or later may enter the dataflow, because its traces are to be captured.
     pub fn barrier(&self) -> Option<T> {
         self.barrier.get()

@@ -32,7 +32,7 @@ impl ComputeWorker {
         if !self.is_reporter() || self.traces.budget().is_none() {
             return;
         }
-        // A worker without dataflows sleeps, so that list is its last.
+        // A worker without dataflows sleeps without a limit, so it must publish the empty list now.
         if !self.shared.wants_members.swap(false, Relaxed) && !self.dataflows.is_empty() {
             return;
         }

@@ -195,6 +195,10 @@ impl ComputeWorker {
             }
         })?;
 
+        assert!(
+            built.footprint.registry().has_all_restored(),
+            "a checkpoint has only the traces of its plan"
+        );
         let mut dependencies = Dependencies {
             tables: built.sources.iter().map(|port| port.shard).collect(),
             is_temporal: built.is_temporal,

@@ -17,7 +17,7 @@ struct Restarts {
     storage: Arc<ViewStorage>,
     /// By process.
     shares: Vec<Share>,
-    /// The build that opens checkpoints; build 0 writes them.
+    /// The build of the last process after a restart. All others have build 0.
     build: u64,
     /// Of all plans.
     hash: u64,
@@ -92,14 +92,19 @@ impl Restarts {
         }
     }
 
-    /// Commits and a grant follow the order at once, so they arrive while it is carried out. The other
-    /// processes get the order after further commits, which process 0 gets as one with still later ones.
-    fn checkpoint(&mut self) -> Vec<Checkpoint> {
+    fn members(&self) -> Vec<compute::CheckpointMember> {
         let mut members = vec![];
         wait_until("all dataflows are members", || {
             members = self.engine.replica.checkpoint_members().unwrap_or_default();
             members.len() == self.dataflows.len()
         });
+        members
+    }
+
+    /// Commits and a grant follow the order at once, so they arrive while it is carried out. The other
+    /// processes get the order after further commits, which process 0 gets as one with still later ones.
+    fn checkpoint(&mut self) -> Vec<Checkpoint> {
+        let members = self.members();
         self.write(2);
         self.engine.peers.hold_orders();
         self.engine.replica.capture(CheckpointId(0), &members);
@@ -115,7 +120,8 @@ impl Restarts {
                 frontier: Some(self.granted),
             });
         }
-        let store = |share: &mut Share| {
+        let last = self.shares.len() - 1;
+        let store = |(process, share): (usize, &mut Share)| {
             let captured = share
                 .captured
                 .recv_timeout(Duration::from_secs(60))
@@ -126,13 +132,22 @@ impl Restarts {
                 .write(&self.store, captured, &share.runs, 0)
                 .unwrap();
             share.runs = runs;
-            Checkpoint::open(&self.store, &description, &share.runs, self.build).unwrap()
+            Checkpoint::open(
+                &self.store,
+                &description,
+                &share.runs,
+                if process == last { self.build } else { 0 },
+            )
+            .unwrap()
         };
-        self.shares.iter_mut().map(store).collect()
+        self.shares.iter_mut().enumerate().map(store).collect()
     }
 
     /// Returns whether each dataflow has resumed. The tables' history begins at `since`.
-    fn restart(&mut self, shares: Vec<Checkpoint>, since: u64) -> Vec<Result<(), String>> {
+    fn restart(&mut self, mut shares: Vec<Checkpoint>, since: u64) -> Vec<Result<(), String>> {
+        for other in Vec::from_iter(shares.iter().map(Checkpoint::summary)) {
+            shares[0].restrict_to(&other);
+        }
         let engine = replica_on(&self.storage, shape_for(self.seed));
         engine.adopt_tables(&self.engine);
         *engine.tables.since.lock().unwrap() = since;
@@ -253,6 +268,48 @@ pub fn importers_resume_with_their_exporters() {
     }
 }
 
+#[test]
+fn a_capture_ends_when_a_member_is_dropped_or_another_is_ordered() {
+    for drops in [false, true] {
+        let view = view_of(col(0));
+        let mut restarts = Restarts::start(
+            vec![
+                dataflow(
+                    101,
+                    view.sources.values().map(|of| (1, of.clone())).collect(),
+                    get(1),
+                    1,
+                    &[0],
+                ),
+                view.clone(),
+            ],
+            view,
+            2,
+        );
+        let members = restarts.members();
+        restarts.engine.peers.hold_orders();
+        restarts.engine.replica.capture(CheckpointId(1), &members);
+        restarts.write(3);
+        if drops {
+            restarts.dataflows.remove(0);
+            restarts.engine.command(Command::AllowCompaction {
+                id: GlobalId(101),
+                frontier: None,
+            });
+        } else {
+            restarts.engine.replica.capture(CheckpointId(2), &[]);
+        }
+        let assert_given_up = |share: &Share| {
+            (0..2 - usize::from(drops))
+                .for_each(|_| assert!(share.captured.recv().unwrap().is_none()))
+        };
+        assert_given_up(&restarts.shares[0]);
+        restarts.engine.peers.release_orders(None);
+        assert_given_up(&restarts.shares[1]);
+        restarts.resume_repeatedly();
+    }
+}
+
 #[track_caller]
 fn assert_rebuilt(outcome: &Result<(), String>, reason: &str) {
     assert!(
@@ -301,7 +358,7 @@ fn view_of(expr: ScalarExpr) -> Dataflow {
 fn only_a_dataflow_with_errors_needs_the_same_build() {
     for divisor in [0, 1] {
         let view = view_of(call("int8div", vec![col(0), int(divisor)], SqlType::Int64));
-        let mut restarts = Restarts::start(vec![view.clone()], view, 1);
+        let mut restarts = Restarts::start(vec![view.clone()], view, 3);
         restarts.write(10);
         restarts.build = 1;
         let checkpoint = restarts.checkpoint();
@@ -314,6 +371,12 @@ fn a_plan_depends_only_on_the_libraries_that_it_calls() {
     for (function, ty, expected) in [
         ("float8pl", SqlType::Float64, None),
         ("textlike", SqlType::Bool, None),
+        ("any_texticnlike", SqlType::Bool, Some(Library::Unicode)),
+        (
+            "make_timestamptz_in_zone",
+            SqlType::TimestampTz(None),
+            Some(Library::TimeZones),
+        ),
         ("dexp", SqlType::Float64, Some(Library::Math)),
         ("texticlike", SqlType::Bool, Some(Library::Unicode)),
         (

@@ -15,6 +15,6 @@ mod schedule;
 mod store;
 mod writer;
 
-pub(super) use schedule::{OtherProcess, Schedule};
+pub(super) use schedule::{CheckpointSchedule, OtherProcess};
 pub(super) use store::{CheckpointStore, OpenCheckpoints};
-pub(super) use writer::Writer;
+pub(super) use writer::ShareWriter;

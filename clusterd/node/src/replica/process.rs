@@ -1,7 +1,7 @@
 //! A running process of a replica: its worker threads, the commits that they receive, and the
 //! leader's sessions.
 
-use super::checkpoints::{CheckpointStore, OpenCheckpoints, OtherProcess, Schedule};
+use super::checkpoints::{CheckpointSchedule, CheckpointStore, OpenCheckpoints, OtherProcess};
 use super::connection::{NotAttached, Responses, Session, Sessions};
 use super::feed::Batches;
 use super::memory::{BuildAdmission, Running};
@@ -64,7 +64,7 @@ impl Process {
             memory_bytes_max: standings.limit_bytes(),
             node_memory_bytes: memory.map_or(0, |memory| memory.cluster_limit()),
             storage: views.map(|views| views.storage()),
-            // Every view has state on disk then, if not on the worker that chooses them.
+            // With a budget of zero every view is on disk, even one that has no row on worker 0.
             checkpoints_all: views.is_some_and(|views| views.config().memory_bytes == Some(0)),
             ..ReplicaConfig::default()
         };
@@ -106,7 +106,7 @@ impl Process {
     ) -> Infallible {
         match &self.checkpoints {
             Some(store) => {
-                Schedule::new(env, store, &self.handle, others)
+                CheckpointSchedule::new(env, store, &self.handle, others)
                     .run(&self.sessions)
                     .await
             }

@@ -8,6 +8,8 @@
 //! Some functions depend on settings such as the time zone. They use the settings of the
 //! evaluation, unless they are bound to fixed ones ([`Func::bound_to`]): then a plan means the same
 //! wherever it runs.
+//!
+//! A new function that uses time zones, Unicode tables or the math library must be known to `libraries`.
 
 use crate::scalar::eval::EvalCtx;
 use repr::format::FormatCtx;

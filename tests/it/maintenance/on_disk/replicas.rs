@@ -59,8 +59,24 @@ fn all_processes_resume_when_one_has_failed() {
         )
         .await;
         outlast_read_window(&sql).await;
+        // This keeps the saved checkpoint usable.
+        all(
+            &sql,
+            &[
+                "alter table events set (retain history for '1h')",
+                "alter table users set (retain history for '1h')",
+            ],
+        )
+        .await;
         mesh.spawn(VICTIM).unwrap();
-        await_all(&sql, 8, "resumed and checkpoint_age_seconds < 8").await;
+        await_all(&sql, 8, "resumed").await;
+        until("the checkpoint is replaced", async || {
+            files_in(&saved).iter().all(|file| {
+                file.extension().unwrap() != "checkpoint"
+                    || !views.join(file.file_name().unwrap()).exists()
+            })
+        })
+        .await;
         all(&sql, &["delete from events where id % 3 = 0"]).await;
         assert_right(&sql).await;
 
@@ -105,7 +121,7 @@ fn a_checkpoint_stays_until_all_processes_have_written_the_next() {
         std::fs::rename(&views, &saved).unwrap();
         std::fs::write(&views, "no directory").unwrap();
         all(&sql, &["delete from events where id > 990"]).await;
-        said(mesh.node(3 - second), "keeping the previous checkpoint");
+        said(mesh.node(3 - second), "has not written its share");
         mesh.node_mut(second).kill9();
         std::fs::remove_file(&views).unwrap();
         std::fs::rename(saved, views).unwrap();
@@ -146,4 +162,35 @@ fn a_new_replica_copies_a_checkpoint() {
             assert_right(&sql).await;
         });
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_damaged_copy_is_not_used_and_leaves_no_file() {
+    run(async {
+        let (mesh, sql, _dir) = with_cluster("placement (#2)", on_disk).await;
+        create_views(&sql).await;
+        await_all(&sql, 4, HAS_CHECKPOINT).await;
+        let files_on = |place| files_in(&mesh.node(place).data_dir().join("views"));
+        for file in files_on(2) {
+            // An unused file may have been deleted since it was listed.
+            if let Ok(mut file) = std::fs::File::options().write(true).open(file) {
+                std::io::Write::write_all(&mut file, b"damage").unwrap();
+            }
+        }
+        all(
+            &sql,
+            &[&with_ids(&mesh, "alter cluster c set (placement (#1))")],
+        )
+        .await;
+        await_all(
+            &sql,
+            4,
+            "not resumed and rebuild_reason like 'copying%failed%'",
+        )
+        .await;
+        assert_right(&sql).await;
+        all(&sql, &["drop table events cascade"]).await;
+        until("no file is left", async || files_on(1).is_empty()).await;
+    });
 }

@@ -37,14 +37,23 @@ impl Head {
         }
     }
 
+    /// The number of rows after which a new head has its bound.
+    pub(super) fn rows_to_load(rows_needed: usize) -> usize {
+        rows_needed.saturating_add(SPARE_ROWS + 1)
+    }
+
     #[inline]
     pub fn add(&mut self, row: RowRef<'_>, diff: WideDiff) {
-        if !self.covers(row) {
+        if self
+            .bound
+            .as_ref()
+            .is_some_and(|bound| row >= bound.as_ref())
+        {
             return;
         }
         self.rows.add(row, diff, &|other| other.cmp(&row));
         if self.rows.len() > self.rows_max {
-            self.bound = self.rows.pop();
+            self.bound = self.rows.pop().filter(|_| !fault_injection::is("h109"));
         }
     }
 
@@ -61,13 +70,6 @@ impl Head {
         self.rows.heap_bytes() + self.bound.as_ref().map_or(0, Row::heap_bytes)
     }
 
-    /// Notes that the rows from this one on have not been loaded.
-    pub(super) fn end_at(&mut self, row: RowRef<'_>) {
-        if self.covers(row) && !fault_injection::is("h109") {
-            self.bound = Some(row.to_row());
-        }
-    }
-
     pub(super) fn has_bound(&self) -> bool {
         self.bound.is_some()
     }
@@ -80,10 +82,5 @@ impl Head {
             .filter(|needed| self.rows.len() < *needed)?;
         self.rows_max = needed.saturating_add(SPARE_ROWS);
         self.bound.take()
-    }
-
-    #[inline]
-    fn covers(&self, row: RowRef<'_>) -> bool {
-        self.bound.as_ref().is_none_or(|bound| row < bound.as_ref())
     }
 }

@@ -4,9 +4,11 @@
 //! together. Each group then goes through the phases of [`Phase`], and may stop within any of them.
 
 use super::cache::bytes_of;
+use super::head::Head;
 use super::refill::{GroupRows, Refill};
 use super::{GroupLogic, Groups};
 use crate::data::key::Key;
+use crate::data::ordered;
 use crate::data::rows::{Item, PrefixedBytes};
 use crate::data::types::{T, WideDiff, total};
 use crate::operator::ok_err::Changes;
@@ -30,8 +32,6 @@ const UNCACHED_ROWS_MAX: usize = 16;
 /// The same for a group that is new. Most groups of a view that is being built will not change soon.
 const UNCACHED_NEW_ROWS_MAX: usize = 64;
 const ROW_BYTES: usize = 256;
-/// A partial state is loaded from this many rows at most. Its heads then read the rows that they lack.
-const PARTIAL_ROWS_MAX: usize = 64;
 
 pub struct Pass<L: GroupLogic> {
     batch: TraceBatch,
@@ -61,13 +61,12 @@ struct Group<L: GroupLogic> {
     /// See `UNCACHED_ROWS_MAX`.
     rows: usize,
     uncached_rows_max: usize,
-    loaded_rows: usize,
 }
 
 #[derive(Clone, Copy)]
 enum Phase {
-    /// Reads the group's rows from the trace.
-    Loading,
+    /// Reads the group's rows from the trace, from this section on. Of a head, it reads only enough.
+    Loading(usize),
     /// Computes the output that was last emitted for them.
     Settling,
     /// Applies the changes at the first time, and keeps the others for later.
@@ -156,7 +155,7 @@ impl<L: GroupLogic> Pass<L> {
                 let phase = if cached.is_some() {
                     Phase::Reading
                 } else {
-                    Phase::Loading
+                    Phase::Loading(0)
                 };
                 Group {
                     key: Key::owned(keys.index(at)),
@@ -166,20 +165,20 @@ impl<L: GroupLogic> Pass<L> {
                     time,
                     is_changed: false,
                     rows: 0,
-                    loaded_rows: 0,
+
                     uncached_rows_max: UNCACHED_NEW_ROWS_MAX,
                 }
             }));
         let uncached = self.listed.iter().filter(|group| group.cached.is_none());
-        let values = if L::IS_PARTIAL {
-            PARTIAL_ROWS_MAX + 1
-        } else {
-            usize::MAX
-        };
         let keys = uncached.map(|group| group.key.clone());
-        self.stored = groups
-            .trace
-            .read(|| Selection::FirstValues(keys.collect(), values));
+        self.stored = groups.trace.read(|| match groups.logic.new_heads() {
+            Some((sections, rows)) => Selection::Heads {
+                keys: keys.collect(),
+                sections,
+                values: Head::rows_to_load(rows),
+            },
+            None => Selection::Keys(keys.collect()),
+        });
         Ok(true)
     }
 
@@ -200,7 +199,6 @@ impl<L: GroupLogic> Pass<L> {
             is_changed,
             rows,
             uncached_rows_max,
-            loaded_rows,
         } = &mut self.listed[0];
         let state = cached.as_deref_mut().unwrap_or(&mut self.loaded);
         let Groups {
@@ -209,7 +207,7 @@ impl<L: GroupLogic> Pass<L> {
             trace,
             ..
         } = groups;
-        if L::IS_PARTIAL && matches!(phase, Phase::Settling | Phase::Emitting) {
+        if logic.new_heads().is_some() && matches!(phase, Phase::Settling | Phase::Emitting) {
             let changes = matches!(phase, Phase::Emitting).then_some(&self.batch);
             let rows = GroupRows {
                 key,
@@ -226,18 +224,17 @@ impl<L: GroupLogic> Pass<L> {
                 return Ok(());
             }
         }
-        match phase {
-            Phase::Loading => {
+        match *phase {
+            Phase::Loading(section) => {
+                let (from, mut next) = (
+                    (section > 0).then(|| ordered::section_start(section)),
+                    Phase::Settling,
+                );
                 let load = |row: RowRef<'_>, updates: &[_]| {
                     let count = total(updates);
                     if count == WideDiff::ZERO {
                         return true;
                     }
-                    if L::IS_PARTIAL && *loaded_rows == PARTIAL_ROWS_MAX {
-                        L::heads(state).iter_mut().for_each(|head| head.end_at(row));
-                        return false;
-                    }
-                    *loaded_rows += 1;
                     logic.load_row(state, row, count);
                     *uncached_rows_max = UNCACHED_ROWS_MAX;
                     (*is_changed, *rows) = (true, *rows + weight::<L>(row, count));
@@ -248,10 +245,23 @@ impl<L: GroupLogic> Pass<L> {
                             -count,
                         )]);
                     }
-                    true
+                    let heads = L::heads(state);
+                    let full = heads
+                        .iter()
+                        .skip(section)
+                        .position(Head::has_bound)
+                        .map(|at| section + at);
+                    if let Some(full) = full.filter(|full| full + 1 < heads.len()) {
+                        next = Phase::Loading(full + 1);
+                    }
+                    full.is_none()
                 };
-                if self.stored.read_while((key.as_ref(), None), steps, load)? {
-                    *phase = Phase::Settling;
+                if self.stored.read_while(
+                    (key.as_ref(), from.as_ref().map(Row::as_ref)),
+                    steps,
+                    load,
+                )? {
+                    *phase = next;
                 }
             }
             Phase::Settling => {

@@ -52,9 +52,7 @@ impl Refill {
                 }
             }
             self.current = heads.iter_mut().enumerate().find_map(|(section, head)| {
-                let from = head
-                    .reopen(&rows_needed)?
-                    .max(ordered::section_start(section));
+                let from = head.reopen(&rows_needed)?;
                 let selection = || Selection::ValuesFrom(rows.key.clone(), from.clone());
                 let reader = rows.trace.read_with(rows.changes, selection);
                 Some((section, from, reader))

@@ -183,7 +183,6 @@ impl Extremes {
 
 impl GroupLogic for Extremes {
     type State = Group;
-    const IS_PARTIAL: bool = true;
     const COUNTS_COPIES: bool = false;
 
     fn apply_row(&mut self, state: &mut Group, row: RowRef<'_>, diff: WideDiff) {
@@ -196,6 +195,10 @@ impl GroupLogic for Extremes {
 
     fn heads(state: &mut Group) -> &mut [Head] {
         &mut state.heads
+    }
+
+    fn new_heads(&self) -> Option<(usize, usize)> {
+        Some((self.sections, 1))
     }
 
     fn rows_needed(&self, _: &Row) -> usize {

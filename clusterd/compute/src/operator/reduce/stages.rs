@@ -115,7 +115,7 @@ impl<'a> Stages<'a> {
         total(summed, &plan, footprint, name)
     }
 
-    /// Its input has the key, the arguments for aggregates without DISTINCT, and the same for those with it.
+    /// The input has the key and then the arguments twice: for aggregates without DISTINCT, and with it.
     fn plan_of_sums(&self, has_distinct: bool, mfp: Mfp) -> ReducePlan {
         let (keys, width) = (self.plan.group_key.len(), self.arguments.len());
         let aggregates = self.summed().map(|(aggregate, at)| AggregateExpr {

@@ -18,53 +18,69 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::{Manifest, ViewFiles};
 
-/// A replica without a checkpoint waits for this at its start.
-const OFFER_WITHIN: Duration = Duration::from_secs(2);
+/// A replica without a checkpoint waits for so long at its start, if the other node answers health checks.
+const OFFER_WITHIN: Duration = Duration::from_secs(10);
+const LOOK_EVERY: Duration = Duration::from_millis(200);
 const PIECE_WITHIN: Duration = Duration::from_secs(30);
 /// Time for the new replica to start, and to report its own hold.
 const HOLD_AFTER: Duration = Duration::from_secs(30);
 
-/// Another replica's manifest, which that keeps while this lives.
-pub(in crate::replica) struct Offer {
+/// Another replica's manifest. That replica keeps its checkpoint while the offer lives.
+pub(in crate::replica) struct CheckpointOffer {
     id: CheckpointId,
     manifest: Arc<Manifest>,
     /// `None`: the other replica runs on this node, so both can use the same files.
     stream: Option<(MessageSender, MessageReceiver)>,
 }
 
-impl Offer {
+impl CheckpointOffer {
     /// `None` if the node does not answer, or has no checkpoint that this process could use.
     pub async fn request(
         env: &Env,
         store: &CheckpointStore,
         node: NodeId,
         call: CopyCall,
-    ) -> Option<Offer> {
+    ) -> Option<CheckpointOffer> {
         let offer = if !store.accepts_new() {
             return None;
         } else if node == env.node() {
             let (id, manifest) = find(store.files(), call)?;
-            Offer {
+            CheckpointOffer {
                 id,
                 manifest,
                 stream: None,
             }
         } else {
-            let message = Message::new(Lane::Bulk, Kind::COPY_CHECKPOINT, cluster::encode(&call));
-            let stream = env
-                .transport()
-                .open(node, message, OFFER_WITHIN)
-                .await
-                .ok()?;
-            let mut receiver = MessageReceiver::new(stream.receiver);
-            let (id, bytes): (_, Vec<u8>) = receive(env, &mut receiver, OFFER_WITHIN).await?;
-            Offer {
-                id,
-                manifest: Arc::new(Manifest::decode(&bytes).ok()?),
-                stream: Some((MessageSender::new(stream.sender), receiver)),
+            tokio::select! {
+                biased;
+                offer = CheckpointOffer::request_remote(env, node, call) => offer?,
+                () = overdue(env, node) => {
+                    store.note_rebuild(&format!("node {} has not answered the request for its checkpoint", node.0));
+                    return None;
+                }
             }
         };
-        store.check_origin(&offer.manifest).ok().map(|()| offer)
+        store
+            .check_origin(&offer.manifest)
+            .inspect_err(|reason| store.note_rebuild(reason))
+            .ok()
+            .map(|()| offer)
+    }
+
+    async fn request_remote(env: &Env, node: NodeId, call: CopyCall) -> Option<CheckpointOffer> {
+        let message = Message::new(Lane::Bulk, Kind::COPY_CHECKPOINT, cluster::encode(&call));
+        let stream = env
+            .transport()
+            .open(node, message, PIECE_WITHIN)
+            .await
+            .ok()?;
+        let mut receiver = MessageReceiver::new(stream.receiver);
+        let (id, bytes): (_, Vec<u8>) = receive(env, &mut receiver, PIECE_WITHIN).await?;
+        Some(CheckpointOffer {
+            id,
+            manifest: Arc::new(Manifest::decode(&bytes).ok()?),
+            stream: Some((MessageSender::new(stream.sender), receiver)),
+        })
     }
 
     pub fn id(&self) -> CheckpointId {
@@ -104,6 +120,8 @@ impl Offer {
                 blocking(env, move || files.put_copy(&part, &pieces)).await?;
             }
         }
+        // The changes since the checkpoint can be read only when this node has applied its time.
+        env.wait_for_time(self.manifest.time).await?;
         let (store, id, manifest) = (Arc::clone(store), self.id, Manifest::clone(&self.manifest));
         blocking(env, move || store.put(id, manifest)).await
     }
@@ -147,6 +165,15 @@ pub async fn serve(env: &Env, files: &ViewFiles, call: CopyCall, stream: Stream)
         // The caller ends the stream when all its processes have their shares.
         receiver.next::<()>().await;
         hold(env, manifest).await;
+    }
+}
+
+/// Ends when an offer of the node is no longer worth waiting for.
+async fn overdue(env: &Env, node: NodeId) {
+    let clock = &env.host().clock;
+    let began = clock.now();
+    while !env.is_silent(node) && clock.now().since(began) < OFFER_WITHIN {
+        clock.sleep(LOOK_EVERY).await;
     }
 }
 

@@ -4,7 +4,7 @@
 //! reported when its capture begins, and its predecessor until all processes have written it.
 
 use super::store::CheckpointStore;
-use super::writer::Writer;
+use super::writer::ShareWriter;
 use crate::env::Env;
 use crate::replica::connection::Sessions;
 use compute::{CheckpointMember, ReplicaHandle};
@@ -30,15 +30,15 @@ const CAPTURE_MAX: Duration = Duration::from_secs(30);
 pub struct OtherProcess {
     /// Sends [`protocol::instance::ToProcess::Keep`].
     pub keep: Box<dyn Fn(Option<CheckpointId>) + Send + Sync>,
-    /// Its messages [`protocol::instance::FromProcess::Written`].
+    /// Receives [`protocol::instance::FromProcess::Written`].
     pub written: mpsc::UnboundedReceiver<(CheckpointId, bool)>,
 }
 
-pub struct Schedule {
+pub struct CheckpointSchedule {
     env: Arc<Env>,
     store: Arc<CheckpointStore>,
     handle: ReplicaHandle,
-    writer: Writer,
+    writer: ShareWriter,
     others: Vec<OtherProcess>,
     /// The members of the last checkpoint that this instance has written.
     members: Vec<CheckpointMember>,
@@ -49,18 +49,18 @@ pub struct Schedule {
     covered: IntGauge,
 }
 
-impl Schedule {
+impl CheckpointSchedule {
     pub fn new(
         env: &Arc<Env>,
         store: &Arc<CheckpointStore>,
         handle: &ReplicaHandle,
         others: Vec<OtherProcess>,
-    ) -> Schedule {
-        Schedule {
+    ) -> CheckpointSchedule {
+        CheckpointSchedule {
             env: Arc::clone(env),
             store: Arc::clone(store),
             handle: handle.clone(),
-            writer: Writer::new(env, Some(store), handle),
+            writer: ShareWriter::new(env, Some(store), handle),
             others,
             members: vec![],
             not_before: env.host().clock.now(),
@@ -132,12 +132,16 @@ impl Schedule {
         let host = self.env.host().clone();
         let id = CheckpointId(host.rng.next_u64());
         self.handle.capture(id, &members);
+        let mut is_late = false;
         let checkpoint = loop {
             tokio::select! {
                 biased;
                 (of, checkpoint) = self.writer.captured() => if of == id { break checkpoint },
+                () = host.clock.sleep(CAPTURE_MAX) => is_late = true,
+            }
+            if is_late {
                 // An empty capture ends the one in progress.
-                () = host.clock.sleep(CAPTURE_MAX) => self.handle.capture(CheckpointId(!id.0), &[]),
+                self.handle.capture(CheckpointId(!id.0), &[]);
             }
         };
         let (began, is_captured) = (host.clock.now(), checkpoint.is_some());
@@ -150,15 +154,25 @@ impl Schedule {
             let pause = PAUSE_MAX.min(host.clock.now().since(began) * PAUSE_FACTOR);
             (self.not_before, self.has_failed) =
                 (host.clock.now() + pause.max(self.store.interval()), false);
+        } else if is_captured {
+            self.back_off();
         } else {
             self.keep_only(self.store.current());
-            if is_captured {
-                tracing::warn!(
-                    "keeping the previous checkpoint: some process has not written the next one"
-                );
-                (self.not_before, self.has_failed) = (host.clock.now() + PAUSE_MAX, true);
+            if is_late {
+                tracing::info!("a checkpoint is put off: its views are far behind their tables");
             }
         }
+    }
+
+    /// The disk may have room for only one checkpoint, so a second failure gives up the previous one.
+    fn back_off(&mut self) {
+        let kept = self.store.current().filter(|_| !self.has_failed);
+        self.keep_only(kept);
+        tracing::warn!(
+            keeps_previous = kept.is_some(),
+            "some process has not written its share of a checkpoint"
+        );
+        (self.not_before, self.has_failed) = (self.env.host().clock.now() + PAUSE_MAX, true);
     }
 
     async fn others_have_written(&mut self, id: CheckpointId) -> bool {
@@ -187,7 +201,7 @@ impl Schedule {
     }
 }
 
-impl Drop for Schedule {
+impl Drop for CheckpointSchedule {
     fn drop(&mut self) {
         self.set_members(vec![]);
     }

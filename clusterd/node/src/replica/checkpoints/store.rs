@@ -1,5 +1,6 @@
 //! This node's shares of the checkpoints of one replica.
 
+use crate::env::Env;
 use crate::replica::view_space::ViewSpace;
 use crate::replica::{Topology, build_id};
 use compute::{Checkpoint, CheckpointWriter, ReplicaHandle, STATE_VERSION};
@@ -11,44 +12,47 @@ use repr::{GlobalId, ReplicaId, SqlError, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use storage::{Manifest, ManifestName, Storage, ViewFiles};
+use storage::{Manifest, ManifestName, ViewFiles};
 
 pub type OpenCheckpoints = BTreeMap<CheckpointId, Checkpoint>;
 
 pub struct CheckpointStore {
     files: ViewFiles,
-    storage: Storage,
+    env: Arc<Env>,
     replica: ReplicaId,
     /// Describes all that the reader of a checkpoint must have in common with its writer.
     origin: String,
     /// Zero: there are no checkpoints.
     interval: Duration,
-    status: Mutex<Status>,
+    status: Mutex<StoreStatus>,
     resumed: IntCounter,
 }
 
 #[derive(Default)]
-struct Status {
+struct StoreStatus {
+    /// Counts the starts of the process.
+    starts: u64,
     /// The checkpoint that all processes have.
     current: Option<CheckpointId>,
     /// With their dataflows. A manifest outlives its file while another replica copies it.
     manifests: BTreeMap<CheckpointId, (Weak<Manifest>, Vec<GlobalId>)>,
     /// Why dataflows have not resumed although there was a checkpoint.
     rebuilt: BTreeMap<GlobalId, String>,
+    /// Since the last start.
     copied_bytes: u64,
 }
 
 impl CheckpointStore {
     pub fn new(
         views: &ViewSpace,
-        storage: &Storage,
+        env: &Arc<Env>,
         topology: &Topology,
         process: usize,
     ) -> CheckpointStore {
         let (config, processes, workers) = (views.config(), topology.nodes.len(), topology.workers);
         CheckpointStore {
             files: views.files().for_checkpoints(),
-            storage: storage.clone(),
+            env: Arc::clone(env),
             replica: topology.replica,
             origin: format!(
                 "{}, process {process} of {processes}, workers {workers}, state version {STATE_VERSION}",
@@ -81,7 +85,7 @@ impl CheckpointStore {
     /// Whether new checkpoints may be written or copied.
     pub fn accepts_new(&self) -> bool {
         !self.interval.is_zero()
-            && self.storage.view().catalog().level >= repr::Level(3)
+            && self.env.storage().view().catalog().level >= repr::Level(3)
             && self.files.has_room()
     }
 
@@ -121,8 +125,29 @@ impl CheckpointStore {
     fn open(&self, manifest: &Manifest) -> Result<Checkpoint, String> {
         self.check_origin(manifest)?;
         let build = build_id::get_blocking().map_err(|error| error.to_string())?;
-        Checkpoint::open(&self.parts(), &manifest.description, &manifest.runs, build)
-            .map_err(|error| damaged(&error.message))
+        let checkpoint =
+            Checkpoint::open(&self.parts(), &manifest.description, &manifest.runs, build)
+                .map_err(|error| damaged(&error.message))?;
+        if self.has_lost_history(&checkpoint) {
+            return Err("the changes since the checkpoint are no longer kept".to_owned());
+        }
+        Ok(checkpoint)
+    }
+
+    /// Whether none of its dataflows could resume, so that another replica's checkpoint is worth a copy.
+    fn has_lost_history(&self, checkpoint: &Checkpoint) -> bool {
+        let (state, members) = (self.env.storage().view(), checkpoint.summary());
+        let mut plans = state
+            .catalog()
+            .dataflows()
+            .filter(|(id, _)| members.contains_key(id))
+            .peekable();
+        plans.peek().is_some()
+            && plans.all(|(_, plan)| {
+                plan.shards
+                    .iter()
+                    .any(|shard| state.since(*shard) > Some(checkpoint.time()))
+            })
     }
 
     /// Hands a process that has not got a command yet the checkpoint that all have.
@@ -132,6 +157,10 @@ impl CheckpointStore {
         mut open: OpenCheckpoints,
         common: Option<CheckpointId>,
     ) {
+        {
+            let mut status = self.status.lock();
+            (status.starts, status.copied_bytes) = (status.starts + 1, 0);
+        }
         match common.and_then(|id| open.remove_entry(&id)) {
             Some((id, checkpoint)) => {
                 self.status.lock().rebuilt.clear();
@@ -153,6 +182,7 @@ impl CheckpointStore {
     ) -> Result<(), SqlError> {
         let build = build_id::get_blocking()
             .map_err(|error| SqlError::io("identify this build", &error))?;
+        let starts = self.status.lock().starts;
         let (time, dataflows) = (checkpoint.time(), checkpoint.dataflows().collect());
         let last = last.and_then(|last| self.files.manifest(self.name_of(last)));
         let (description, runs) = writer.write(
@@ -170,6 +200,10 @@ impl CheckpointStore {
                 runs,
             },
         )?;
+        if starts != self.status.lock().starts {
+            // The process that has started meanwhile does not know of this checkpoint, and would not remove it.
+            self.files.remove_manifest(self.name_of(id));
+        }
         self.note_manifest(id, dataflows);
         Ok(())
     }
@@ -181,15 +215,18 @@ impl CheckpointStore {
             .map_err(|error| SqlError::io("write the manifest", &error))
     }
 
-    /// Removes all other checkpoints.
+    /// Has another thread remove all other checkpoints.
     pub fn keep_only(&self, id: Option<CheckpointId>) {
         self.status.lock().current = id;
         for (other, _) in self.files.manifests_of(self.replica) {
             if Some(CheckpointId(other)) != id {
-                host::block_in_place(|| {
-                    self.files
-                        .remove_manifest(self.name_of(CheckpointId(other)))
-                });
+                let (files, name) = (self.files.clone(), self.name_of(CheckpointId(other)));
+                drop(
+                    self.env.host().spawn.spawn_blocking(
+                        "view-files",
+                        Box::new(move || files.remove_manifest(name)),
+                    ),
+                );
             }
         }
     }
@@ -255,7 +292,7 @@ impl CheckpointStore {
     /// Records why no dataflow resumes.
     pub fn note_rebuild(&self, reason: &str) {
         tracing::warn!(reason, "a checkpoint of views is not used");
-        let state = self.storage.view();
+        let state = self.env.storage().view();
         self.status.lock().rebuilt = state
             .catalog()
             .dataflows()

@@ -8,7 +8,7 @@ use protocol::checkpoints::CheckpointId;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-pub struct Writer {
+pub struct ShareWriter {
     env: Arc<Env>,
     store: Option<Arc<CheckpointStore>>,
     /// Process 0 orders one capture at a time.
@@ -17,17 +17,17 @@ pub struct Writer {
     last: Option<(CheckpointWriter, CheckpointId)>,
 }
 
-impl Writer {
+impl ShareWriter {
     pub fn new(
         env: &Arc<Env>,
         store: Option<&Arc<CheckpointStore>>,
         handle: &ReplicaHandle,
-    ) -> Writer {
+    ) -> ShareWriter {
         let (sender, captures) = mpsc::unbounded_channel();
         handle.set_capture_sink(Arc::new(move |id, checkpoint| {
             drop(sender.send((id, checkpoint)))
         }));
-        Writer {
+        ShareWriter {
             env: Arc::clone(env),
             store: store.cloned(),
             captures,

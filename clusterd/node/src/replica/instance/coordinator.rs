@@ -32,7 +32,7 @@ const QUEUED_ORDERS_MAX: usize = 100_000;
 static ATTEMPTS: AtomicU64 = AtomicU64::new(1);
 
 /// The checkpoints that another process can resume from.
-type Summaries = BTreeMap<CheckpointId, CheckpointSummary>;
+type CheckpointSummaries = BTreeMap<CheckpointId, CheckpointSummary>;
 
 pub async fn run(context: Arc<ReplicaContext>, mut accept_queue: AcceptQueue) {
     let clock = &context.host.clock;
@@ -99,7 +99,7 @@ async fn run_instance(
 async fn agree_on_checkpoint(
     context: &ReplicaContext,
     others: &[OrderStream],
-    summaries: &[Summaries],
+    summaries: &[CheckpointSummaries],
 ) -> Result<(OpenCheckpoints, Option<CheckpointId>)> {
     let mut agreed = newest_common(context, summaries);
     let mut siblings = context.checkpoint_sources().into_iter();
@@ -127,7 +127,7 @@ async fn agree_on_checkpoint(
 
 fn newest_common(
     context: &ReplicaContext,
-    others: &[Summaries],
+    others: &[CheckpointSummaries],
 ) -> (OpenCheckpoints, Option<CheckpointId>) {
     let mut open = context.open_checkpoints();
     let is_common = |id: &CheckpointId| {
@@ -187,13 +187,13 @@ async fn invite(
     context: &ReplicaContext,
     node: NodeId,
     invitation: &Invitation,
-) -> Result<(OrderStream, Summaries)> {
+) -> Result<(OrderStream, CheckpointSummaries)> {
     let other = OrderStream::new(node, open(context, node, Kind::INSTANCE, invitation).await?);
     let summaries = in_time(context, node, accepted(context, &other)).await?;
     Ok((other, summaries))
 }
 
-async fn accepted(context: &ReplicaContext, other: &OrderStream) -> Result<Summaries> {
+async fn accepted(context: &ReplicaContext, other: &OrderStream) -> Result<CheckpointSummaries> {
     match other.recv().await? {
         FromProcess::Accepted {
             suspects,

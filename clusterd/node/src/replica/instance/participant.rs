@@ -3,7 +3,7 @@
 use super::exchange::{self, AcceptQueue};
 use super::{InstanceError, OrderStream, Result, clean_up, start_process};
 use crate::replica::ReplicaContext;
-use crate::replica::checkpoints::{OpenCheckpoints, Writer};
+use crate::replica::checkpoints::{OpenCheckpoints, ShareWriter};
 use crate::replica::health::HEARTBEAT_EVERY;
 use crate::replica::process::Process;
 use mesh::Stream;
@@ -48,7 +48,7 @@ async fn run_instance(
     let checkpoints = accept(context, &first).await?;
     let streams = exchange::connect(context, instance, accept_queue).await?;
     let (process, links) = start_process(context, checkpoints, |_| {})?;
-    let writer = Writer::new(
+    let writer = ShareWriter::new(
         &context.env,
         context.checkpoints.as_ref(),
         &process.0.handle,
@@ -84,8 +84,8 @@ async fn accept(
             ToProcess::Connect(common) => {
                 let own = open
                     .keys()
-                    .next()
                     .copied()
+                    .max_by_key(|id| open[id].time())
                     .filter(|_| fault_injection::is("h110"));
                 return Ok((open, own.or(common)));
             }
@@ -101,7 +101,7 @@ async fn accept(
     }
 }
 
-async fn write_checkpoints(mut writer: Writer, first: &OrderStream) -> Result<Infallible> {
+async fn write_checkpoints(mut writer: ShareWriter, first: &OrderStream) -> Result<Infallible> {
     loop {
         let (id, checkpoint) = writer.captured().await;
         let is_durable = writer.write(id, checkpoint).await;

@@ -1,4 +1,4 @@
-//! The functions that depend on a [`Library`](crate::libraries::Library). In doubt, a function does.
+//! The functions that depend on a [`Library`](crate::libraries::Library).
 
 use super::{Func, FuncDef, cast, json, number, text, time};
 use repr::time::TimeZone;
@@ -18,16 +18,15 @@ impl Func {
 
     pub(crate) fn uses_unicode_tables(self) -> bool {
         let original = self.at_level(Level(0)).unwrap_or(self);
-        matches!(
-            original.name(),
-            "lower" | "upper" | "initcap" | "texticlike" | "texticnlike"
-        ) || self.is_in(&[
-            text::regex::TABLE,
-            text::similar::TABLE,
-            text::normal_form::TABLE,
-            text::unaccent::TABLE,
-            json::path::TABLE,
-        ])
+        matches!(original.name(), "lower" | "upper" | "initcap")
+            || original.name().contains("textic")
+            || self.is_in(&[
+                text::regex::TABLE,
+                text::similar::TABLE,
+                text::normal_form::TABLE,
+                text::unaccent::TABLE,
+                json::path::TABLE,
+            ])
     }
 
     /// A zone is that of the settings, an argument, or a part of a text that becomes the `result`.
@@ -43,6 +42,7 @@ impl Func {
         self.settings()
             .is_some_and(|settings| settings.timezone != TimeZone::UTC)
             || self.is_in(&[time::zone::TABLE, time::timetz::TABLE, json::path::TABLE])
+            || self.name().ends_with("zone")
             || has_zone && self.can_error && !self.is_in(&reads_no_text)
     }
 
