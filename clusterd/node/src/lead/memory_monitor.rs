@@ -136,7 +136,7 @@ impl MemoryMonitor {
         self.memory.views().set_budget(limit_bytes, left);
         self.memory
             .views()
-            .remove_unused(&*self.clusters.shared.host.spawn, || {
+            .remove_unused(&self.clusters.shared.env, || {
                 placed_replicas(&self.clusters.shared.env)
             });
         let own = limit_bytes.saturating_sub(resident);

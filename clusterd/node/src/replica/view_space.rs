@@ -3,17 +3,23 @@
 //! The budget follows the memory that the rest of the process leaves, between a quarter and a half of
 //! the limit. State beyond it moves to disk.
 
+use crate::env::Env;
+use crate::env::transfer::blocking;
 use compute::ViewStorage;
-use host::Spawn;
+use host::TaskHandle;
 use host::metrics::{IntGauge, gauge};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::ViewFiles;
+use storage::{ManifestName, ViewFiles};
 
 const LEAST_PART: u64 = 4;
 const MOST_PART: u64 = 2;
 /// The budget leaves this fraction of the limit free, for updates that arrive while others are written.
 const FREE_PART: u64 = 4;
+/// Syncs of the log wait while a file system discards the blocks of a deleted file. So each deletion is
+/// followed by a pause of this many times its duration, unless the room is needed.
+const REMOVAL_PAUSE_FACTOR: u32 = 4;
 
 pub struct ViewConfig {
     /// Replaces the budget that follows the free memory.
@@ -28,6 +34,7 @@ pub struct ViewSpace {
     files: ViewFiles,
     storage: Arc<ViewStorage>,
     config: ViewConfig,
+    removal: Mutex<Option<TaskHandle>>,
     memory_gauge: IntGauge,
     budget_gauge: IntGauge,
     disk_gauge: IntGauge,
@@ -39,6 +46,7 @@ impl ViewSpace {
             storage: ViewStorage::new(Arc::new(files.clone()), None),
             files,
             config,
+            removal: Mutex::default(),
             memory_gauge: gauge(
                 "clusterd_view_memory_bytes",
                 "State of dataflows that counts towards their budget.",
@@ -79,21 +87,42 @@ impl ViewSpace {
         self.disk_gauge.set(self.files.bytes() as i64);
     }
 
-    /// Has another thread delete the files that are no longer needed, and the checkpoints of replicas that
+    /// Has another task delete the files that are no longer needed, and the checkpoints of replicas that
     /// are no longer placed here.
-    pub fn remove_unused(&self, spawn: &dyn Spawn, placed: impl FnOnce() -> Vec<repr::ReplicaId>) {
+    pub fn remove_unused(&self, env: &Arc<Env>, placed: impl FnOnce() -> Vec<repr::ReplicaId>) {
         let mut stale = self.files.manifest_names();
-        if self.files.bytes() == 0 && stale.is_empty() {
+        let mut removal = self.removal.lock();
+        if self.files.bytes() == 0 && stale.is_empty()
+            || removal.as_ref().is_some_and(|task| !task.is_finished())
+        {
             return;
         }
-        let (files, placed) = (self.files.clone(), placed());
+        let (files, placed) = (self.files.for_checkpoints(), placed());
         stale.retain(|name| !placed.contains(&name.replica));
-        let remove = move || {
+        *removal = Some(env.host().spawn.spawn(
+            "view-files",
+            Box::pin(remove(Arc::clone(env), files, stale)),
+        ));
+    }
+}
+
+async fn remove(env: Arc<Env>, files: ViewFiles, mut stale: Vec<ManifestName>) {
+    let clock = &env.host().clock;
+    loop {
+        let (began, of_step, stale) = (clock.now(), files.clone(), std::mem::take(&mut stale));
+        let step = move || {
             stale
                 .into_iter()
-                .for_each(|name| files.remove_manifest(name));
-            files.remove_unused();
+                .for_each(|name| of_step.remove_manifest(name));
+            Ok(of_step.remove_some_unused())
         };
-        drop(spawn.spawn_blocking("view-files", Box::new(remove)));
+        if blocking(&env, step).await != Ok(true) {
+            return;
+        }
+        if files.has_room() {
+            clock
+                .sleep(clock.now().since(began) * REMOVAL_PAUSE_FACTOR)
+                .await;
+        }
     }
 }

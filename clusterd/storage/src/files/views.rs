@@ -142,8 +142,13 @@ impl ViewFiles {
         }
     }
 
-    /// Deletes the files that no batch refers to any more. It blocks.
-    pub fn remove_unused(&self) {
+    /// Deletes the files that no batch and no manifest refers to any more.
+    fn remove_unused(&self) {
+        while self.remove_some_unused() {}
+    }
+
+    /// Deletes unused files of about the size of one part, and returns whether there may be more. It blocks.
+    pub fn remove_some_unused(&self) -> bool {
         let Shared {
             files,
             sizes,
@@ -152,8 +157,13 @@ impl ViewFiles {
         } = &*self.shared;
         let _turn = lock(&self.shared.removal_turn);
         files.pins.prune();
+        let mut unused_bytes = 0;
         let unused: Vec<_> = lock(sizes)
-            .extract_if(.., |id, _| !files.pins.is_in_use(*id))
+            .extract_if(.., |id, size| {
+                let is_taken = unused_bytes < PART_BYTES_MAX && !files.pins.is_in_use(*id);
+                unused_bytes += usize::from(is_taken) * *size as usize;
+                is_taken
+            })
             .collect();
         for (id, size) in unused {
             match files.remove(id) {
@@ -164,6 +174,7 @@ impl ViewFiles {
             }
             bytes.fetch_sub(size, Relaxed);
         }
+        unused_bytes >= PART_BYTES_MAX
     }
 
     fn add_file(&self, part: &Part) {
