@@ -5,11 +5,15 @@
 //! time of the whole server, which parses the events and makes them durable. *Engine* counts only
 //! its compute threads. That is the figure to compare with the crate `dbsp`, which gets the same
 //! transactions already parsed and in memory, and must arrive at the same rows.
+//!
+//! With `--state-memory-mib`, both engines keep most of their state on disk (see [`state`]).
+//! *Engine* then also counts the time that the other threads take beyond a run without a view.
 
 mod events;
 mod feldera;
 pub mod queries;
 mod server;
+mod state;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -22,7 +26,9 @@ use crate::measure::load_average;
 use events::{Commit, EVENTS_MAX, EVENTS_PER_SECOND};
 use feldera::Feldera;
 use queries::Query;
+use server::Outcome;
 pub use server::load;
+use state::{StateMemory, StateSize};
 
 /// Between two live commits.
 const TICK: Duration = Duration::from_millis(10);
@@ -32,6 +38,8 @@ const RATE_WITH_VIEW_MIN: f64 = 90.0;
 /// The rate of our engine over that of dbsp: of each query, and the geometric mean.
 const RATIO_MIN: f64 = 0.5;
 const MEAN_RATIO_MIN: f64 = 1.0;
+/// The ratio of each query when the state is on disk.
+const RATIO_ON_DISK_MIN: f64 = 1.0;
 /// What `--only` calls the run without a view.
 const NONE: &str = "none";
 
@@ -48,6 +56,9 @@ pub struct Options {
     /// The queries to measure, such as `q3,q4`; `none` is the run without a view.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
+    /// The memory of each engine for state and cache. Five times as much must end up on disk.
+    #[arg(long, value_parser = value_parser!(u64).range(2..1 << 20))]
+    state_memory_mib: Option<u64>,
     /// In large batches.
     #[arg(long, default_value_t = 1_000_000, value_parser = value_parser!(u64).range(1..EVENTS_MAX / 2))]
     events: u64,
@@ -70,6 +81,10 @@ pub struct Options {
 impl Options {
     fn selects(&self, name: &str) -> bool {
         self.only.is_empty() || self.only.iter().any(|only| only == name)
+    }
+
+    fn state_memory(&self) -> Option<StateMemory> {
+        self.state_memory_mib.map(|mib| StateMemory { mib })
     }
 
     fn commits(&self) -> Phases<Vec<Commit>> {
@@ -99,10 +114,16 @@ pub async fn run(options: &Options) -> Result<()> {
     let commits = options.commits();
     let compares = !options.without_feldera && queries.iter().any(|q| q.compared().is_some());
     let feldera = compares.then(|| Feldera::new(&options.feldera, &commits));
+    let baseline = match options.state_memory() {
+        Some(_) => Some(server::run(options, None, &commits).await?),
+        None => None,
+    };
     let mut run = Run {
         options,
         feldera: feldera.transpose()?,
         commits,
+        baseline,
+        state_lines: Vec::new(),
         goals: Goals::default(),
         ratios: Phases::default(),
     };
@@ -125,6 +146,10 @@ struct Run<'a> {
     options: &'a Options,
     feldera: Option<Feldera>,
     commits: Phases<Vec<Commit>>,
+    /// The run without a view, if the state is on disk.
+    baseline: Option<Outcome>,
+    /// The sizes of the state, which are printed below the table.
+    state_lines: Vec<String>,
     goals: Goals,
     ratios: Phases<Vec<f64>>,
 }
@@ -133,7 +158,13 @@ impl Run<'_> {
     /// The cells with the figures of a query. One that fails or is too slow misses its goal.
     async fn measure(&mut self, name: &str, query: Option<&Query>) -> Result<String> {
         let what = format!("{name} end to end");
-        let rate_min = query.map_or(RATE_WITHOUT_VIEW_MIN, |_| RATE_WITH_VIEW_MIN);
+        let memory = self.options.state_memory();
+        let rate_min = match (memory, query) {
+            // With state on disk, any rate will do end to end, but the query must not fail.
+            (Some(_), _) => 0.0,
+            (None, Some(_)) => RATE_WITH_VIEW_MIN,
+            (None, None) => RATE_WITHOUT_VIEW_MIN,
+        };
         let ours = match server::run(self.options, query, &self.commits).await {
             Ok(ours) => ours,
             Err(error) => {
@@ -142,12 +173,20 @@ impl Run<'_> {
                 return Ok(format!("| {error:.200} | {goal} | | | | | | |"));
             }
         };
-        let (whole, engine) = (self.rates(&ours.process), self.rates(&ours.compute));
+        let whole = self.rates(&ours.process);
+        let engine = match &self.baseline {
+            Some(baseline) => self.rates(&ours.time_with_files(baseline)),
+            None => self.rates(&ours.compute),
+        };
+        if query.is_some() {
+            self.judge_state(&format!("{name} on clusterd"), ours.state);
+        }
         let goal = self.goals.at_least(&what, whole.batches, rate_min, "k");
         let (batches, live) = match (&self.feldera, ours.digest) {
             (Some(feldera), Some(digest)) => {
-                let (times, expected) = feldera.run(name)?;
+                let (times, state, expected) = feldera.run(name, memory)?;
                 ensure!(digest == expected, "{name}: {digest}, on dbsp {expected}");
+                self.judge_state(&format!("{name} on dbsp"), state);
                 let dbsp = self.rates(&times);
                 self.ratios.batches.push(engine.batches / dbsp.batches);
                 self.ratios.live.push(engine.live / dbsp.live);
@@ -183,11 +222,23 @@ impl Run<'_> {
     /// The cells with both rates and their ratio.
     fn compare(&mut self, what: &str, ours: f64, dbsp: f64) -> String {
         let ratio = ours / dbsp;
-        let goal = self.goals.at_least(what, ratio, RATIO_MIN, "x");
+        let memory = self.options.state_memory();
+        let ratio_min = memory.map_or(RATIO_MIN, |_| RATIO_ON_DISK_MIN);
+        let goal = self.goals.at_least(what, ratio, ratio_min, "x");
         format!("{ours:.0} | {dbsp:.0} | {ratio:.2}x (goal {goal})")
     }
 
+    fn judge_state(&mut self, what: &str, size: StateSize) {
+        if let Some(memory) = self.options.state_memory() {
+            let line = memory.judge(&mut self.goals, what, size);
+            self.state_lines.push(line);
+        }
+    }
+
     fn finish(mut self) -> Result<()> {
+        for line in &self.state_lines {
+            println!("\n{line}");
+        }
         let Phases { batches, live } = self.ratios;
         for (phase, ratios) in [("in batches", batches), ("live", live)] {
             if ratios.is_empty() {

@@ -3,15 +3,16 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow};
+use anyhow::{Context, Result, anyhow};
 use bytes::Bytes;
 use futures::SinkExt;
-use harness::{Launch, Sql, TextRow, sql::error_text};
+use harness::{Launch, Server, Sql, TextRow, sql::error_text};
 use tokio::time::Instant;
 use tokio_postgres::Statement;
 
 use super::events::{Commit, EVENTS_PER_SECOND, TABLES, commits};
 use super::queries::{Digest, Query};
+use super::state::{COMMITS_PER_SAMPLE, StateMemory, StateSize};
 use super::{Options, Phases, TICK};
 use crate::measure::must;
 use crate::processor::{compute_time, process_time, wait_until_idle};
@@ -19,15 +20,37 @@ use crate::processor::{compute_time, process_time, wait_until_idle};
 const SCHEMA: &str = include_str!("tables.sql");
 /// Of a CopyData message.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
+/// The whole server is idle if it works for less than a tenth of such a period. That is long enough
+/// for a merge to sync a file.
+const IDLE_PERIOD: Duration = Duration::from_millis(500);
+/// The server takes up to a second to delete merged files, and another to update its gauges.
+const GAUGE_DELAY: Duration = Duration::from_millis(2500);
 
 pub struct Outcome {
     /// Processor time of all threads.
     pub process: Phases<Duration>,
     /// Processor time of the compute threads.
     pub compute: Phases<Duration>,
+    /// Zero unless the memory for state is limited.
+    pub state: StateSize,
     pub rows: String,
     /// If the query is compared.
     pub digest: Option<Digest>,
+}
+
+impl Outcome {
+    /// The time of the compute threads, and what the other threads took beyond a run without a view.
+    /// Those read, write and merge the files of the view, but also do the work of the tables.
+    pub fn time_with_files(&self, without_view: &Outcome) -> Phases<Duration> {
+        let time = |phase: fn(&Phases<Duration>) -> Duration| {
+            let others = |run: &Outcome| phase(&run.process).saturating_sub(phase(&run.compute));
+            phase(&self.compute) + others(self).saturating_sub(others(without_view))
+        };
+        Phases {
+            batches: time(|times| times.batches),
+            live: time(|times| times.live),
+        }
+    }
 }
 
 /// Without a query, the events are only stored.
@@ -43,6 +66,10 @@ pub async fn run(
         launch = launch.sql_addr(addr(0)).http_addr(addr(1));
         launch = launch.mesh_addr(addr(2));
     }
+    let memory = options.state_memory();
+    for flag in memory.into_iter().flat_map(StateMemory::server_flags) {
+        launch = launch.arg(flag);
+    }
     let server = launch.alone().args(&["--workers", "1"]).start()?;
     let sql = server.target().connect().await?;
     must(&sql, SCHEMA).await?;
@@ -51,14 +78,9 @@ pub async fn run(
     }
     let writer = Writer::new(&sql, query).await?;
     let limit = Duration::from_secs(options.timeout);
-    let measured = tokio::time::timeout(limit, writer.measure(commits, server.pid())).await;
-    let (process, compute) = measured.map_err(|_| anyhow!("not done after {limit:?}"))??;
-    let mut outcome = Outcome {
-        process,
-        compute,
-        rows: String::new(),
-        digest: None,
-    };
+    let measure = writer.measure(commits, &server, memory.is_some());
+    let measured = tokio::time::timeout(limit, measure).await;
+    let mut outcome = measured.map_err(|_| anyhow!("not done after {limit:?}"))??;
     if let Some(query) = query {
         let count = format!("select count(*) from {}", query.name);
         outcome.rows = sql.one(&count).await.map_err(described)?;
@@ -99,31 +121,47 @@ impl<'a> Writer<'a> {
         Ok(Writer { sql, copies, read })
     }
 
-    /// The processor time of all threads, and that of the compute threads.
+    /// Writes all commits. The outcome does not describe the rows of the view yet.
     async fn measure(
         &self,
         commits: &Phases<Vec<Commit>>,
-        pid: u32,
-    ) -> Result<(Phases<Duration>, Phases<Duration>)> {
-        let start = self.times_when_done(pid).await?;
-        for commit in &commits.batches {
+        server: &Server,
+        uses_disk: bool,
+    ) -> Result<Outcome> {
+        let times_when_done = || self.times_when_done(server.pid(), uses_disk);
+        let mut state = StateSize::default();
+        let start = times_when_done().await?;
+        for (number, commit) in (1..).zip(&commits.batches) {
             self.write(commit).await?;
             // Otherwise a view that is behind could take several batches as one.
             self.wait_for_view().await?;
+            if uses_disk && number % COMMITS_PER_SAMPLE == 0 {
+                sample(server, &mut state)?;
+            }
         }
-        let middle = self.times_when_done(pid).await?;
+        let middle = times_when_done().await?;
+        if uses_disk {
+            tokio::time::sleep(GAUGE_DELAY).await;
+            sample(server, &mut state)?;
+        }
         let mut due = Instant::now();
         for commit in &commits.live {
             tokio::time::sleep_until(due).await;
             due += TICK;
             self.write(commit).await?;
         }
-        let end = self.times_when_done(pid).await?;
+        let end = times_when_done().await?;
         let [process, compute] = [0, 1].map(|n| Phases {
             batches: middle[n] - start[n],
             live: end[n] - middle[n],
         });
-        Ok((process, compute))
+        Ok(Outcome {
+            process,
+            compute,
+            state,
+            rows: String::new(),
+            digest: None,
+        })
     }
 
     async fn write(&self, commit: &Commit) -> Result<()> {
@@ -149,11 +187,36 @@ impl<'a> Writer<'a> {
         }
     }
 
-    async fn times_when_done(&self, pid: u32) -> Result<[Duration; 2]> {
+    async fn times_when_done(&self, pid: u32, uses_disk: bool) -> Result<[Duration; 2]> {
         self.wait_for_view().await?;
         wait_until_idle(pid).await?;
+        if uses_disk {
+            wait_for_file_merges(pid).await?;
+        }
         Ok([process_time(pid)?, compute_time(pid)?])
     }
+}
+
+/// Waits until all threads are idle. The timeout of the query limits the wait.
+async fn wait_for_file_merges(pid: u32) -> Result<()> {
+    loop {
+        let before = process_time(pid)?;
+        tokio::time::sleep(IDLE_PERIOD).await;
+        if process_time(pid)? - before < IDLE_PERIOD / 10 {
+            return Ok(());
+        }
+    }
+}
+
+fn sample(server: &Server, state: &mut StateSize) -> Result<()> {
+    let metrics = server.metrics()?;
+    let bytes = |name: &str| {
+        let value = metrics.get(name).map(|value| *value as u64);
+        value.with_context(|| format!("no metric {name}"))
+    };
+    state.memory_bytes = state.memory_bytes.max(bytes("clusterd_view_memory_bytes")?);
+    state.disk_bytes = bytes("clusterd_view_disk_bytes")?;
+    Ok(())
 }
 
 fn line(row: &TextRow) -> String {
