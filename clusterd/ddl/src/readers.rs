@@ -106,15 +106,19 @@ pub(super) fn dataflow_of(plan: &Plan) -> Result<Dataflow> {
     Dataflow::from_bytes(&plan.bytes).map_err(|error| SqlError::internal(error.to_string()))
 }
 
-/// Encodes a dataflow without its column types, which do not affect what it computes.
+/// Encodes a dataflow without its column types, and without the columns of a table after the last that it
+/// reads. Neither affects what it computes.
 fn work_of(plan: &Plan) -> Result<Vec<u8>> {
     let mut dataflow = dataflow_of(plan)?;
     let forget = |types: &mut Vec<ColumnType>| {
         let unknown = ColumnType::new(SqlType::Unknown, true);
         types.iter_mut().for_each(|ty| ty.clone_from(&unknown));
     };
-    let sources = dataflow.sources.values_mut();
-    sources.for_each(|source| forget(&mut source.types));
+    for source in dataflow.sources.values_mut() {
+        let read = source.mfp.demand().last().map_or(0, |last| last + 1);
+        source.mfp.permute_input(&|column| column, read);
+        source.types.clear();
+    }
     let indexes = dataflow.indexes.values_mut();
     indexes.for_each(|index| forget(&mut index.types));
     for export in &mut dataflow.exports {
