@@ -303,6 +303,10 @@ impl AccumPlan {
                 Some((slot, amount)) => {
                     add(slots, slot, i128::from(amount) * i128::from(small_diff));
                 }
+                None if value.is_null() => term
+                    .nulls
+                    .into_iter()
+                    .for_each(|nulls| add(slots, nulls, diff)),
                 None => self.accumulate_any(term, value, diff, slots, sparse),
             }
         }

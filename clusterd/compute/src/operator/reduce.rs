@@ -28,6 +28,7 @@ mod distinct;
 mod extremes;
 mod list_limit;
 mod local_sums;
+mod repeats;
 mod sets;
 mod stages;
 mod statistics;

@@ -31,6 +31,9 @@ use timely::progress::Timestamp;
 use timely::progress::frontier::{Antichain, AntichainRef};
 use timely::scheduling::Activator;
 
+/// A merge that can wait needs at least this fraction of retractions among the newer updates.
+const RETRACTED_PART: usize = 16;
+
 pub struct RowSpine {
     disk: DiskLayers,
     account: Rc<Account>,
@@ -188,7 +191,7 @@ impl RowSpine {
     fn next_job(&self) -> Option<Job> {
         let layers = &self.layers[..self.settled()];
         let mut older = layers.iter().filter(|layer| !layer.is_empty()).count();
-        let (mut newer_updates, mut newer_retract) = (0, false);
+        let (mut newer_updates, mut newer_retractions) = (0, 0);
         let mut newer = None;
         let mut idle = None;
         for (at, layer) in layers.iter().enumerate().rev() {
@@ -197,7 +200,9 @@ impl RowSpine {
             }
             older -= 1;
             let urgency = match self.exertion.urgency(older, layer.len(), newer_updates) {
-                Urgency::WhenIdle if !newer_retract => Urgency::Never,
+                Urgency::WhenIdle if newer_retractions * RETRACTED_PART < newer_updates => {
+                    Urgency::Never
+                }
                 urgency => urgency,
             };
             let is_whole = matches!(layer, Layer::Whole(_));
@@ -220,7 +225,7 @@ impl RowSpine {
                 Some(_) | None => {}
             }
             newer_updates += layer.len();
-            newer_retract |= layer.retractions() > 0;
+            newer_retractions += layer.retractions();
             newer = Some((at, is_whole));
         }
         idle

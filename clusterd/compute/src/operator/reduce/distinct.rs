@@ -19,6 +19,7 @@
 //! group, set, sort key   ->  value, bits      otherwise
 //! ```
 
+use super::repeats::RecentUpdates;
 use super::split_row;
 use crate::data::types::*;
 use crate::operator::groups::{GroupLogic, maintain};
@@ -47,7 +48,8 @@ pub fn distinct_values<'s>(
         sets: sets.clone(),
         packer: RowPacker::new(),
     };
-    let (mut packer, mut sorted) = (RowPacker::new(), vec![]);
+    let (mut key, mut member) = (RowPacker::new(), RowPacker::new());
+    let (mut sorted, mut recent) = (vec![], RecentUpdates::default());
     let (keyed, _) = row_by_row(
         rows,
         &format!("{name} (distinct keys)"),
@@ -61,19 +63,27 @@ pub fn distinct_values<'s>(
                 let Some(first) = set.get(bits.trailing_zeros() as usize) else {
                     continue;
                 };
-                let value = arguments[*first].column(0);
-                let (class, member) = if sort_key::is_decodable(value) {
-                    (value, Datum::Null)
+                let (value, datum) = (arguments[*first], arguments[*first].column(0));
+                key.clear();
+                member.clear();
+                key.extend_row(group);
+                key.push(Datum::Int32(number));
+                if sort_key::is_decodable(datum) {
+                    key.push_packed(value);
+                    member.push(Datum::Null);
                 } else {
                     sorted.clear();
-                    sort_key::push(value, &mut sorted);
-                    (Datum::Bytes(&sorted), value)
-                };
-                packer.extend_row(group);
-                packer.extend([Datum::Int32(number), class]);
-                let key = packer.finish_row();
-                packer.extend([member, Datum::Int32(bits)]);
-                out.oks.push(((key, packer.finish_row()), time, diff));
+                    sort_key::push(datum, &mut sorted);
+                    key.push(Datum::Bytes(&sorted));
+                    member.push_packed(value);
+                }
+                member.push(Datum::Int32(bits));
+                recent.push(
+                    (key.as_row_ref(), member.as_row_ref()),
+                    time,
+                    diff,
+                    &mut out.oks,
+                );
             }
             row.byte_len()
         },

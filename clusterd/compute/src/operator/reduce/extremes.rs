@@ -8,6 +8,7 @@
 //! count(*), min(v), max(v) of the values 3, 7, NULL        0: (3)    1: 3 7    2: 7 3
 //! ```
 
+use super::repeats::RecentUpdates;
 use super::{GroupOutput, LastOutput, negative_group, split_row};
 use crate::data::ordered::{self, OrderKey};
 use crate::data::types::*;
@@ -76,7 +77,7 @@ fn key_values<'s>(
     extremes: Vec<Extreme>,
     name: &str,
 ) -> KeyedRows<'s> {
-    let mut order = OrderKey::default();
+    let (mut order, mut recent) = (OrderKey::default(), RecentUpdates::default());
     let (keyed, _) = row_by_row(
         rows,
         &format!("{name} (keys)"),
@@ -85,11 +86,12 @@ fn key_values<'s>(
             for extreme in &extremes {
                 let value = arguments[extreme.argument];
                 if extreme.section == 0 || !value.starts_with_null() {
-                    out.oks.push((
-                        (key.to_row(), extreme.encode(value, &mut order)),
+                    recent.push(
+                        (key, extreme.encode(value, &mut order).as_ref()),
                         time,
                         diff,
-                    ));
+                        &mut out.oks,
+                    );
                 }
             }
             row.byte_len()
