@@ -102,7 +102,13 @@ impl ReplicaContext {
     /// The siblings whose nodes all answer.
     fn checkpoint_sources(&self) -> Vec<Topology> {
         let mut siblings = self.siblings.lock().clone();
-        siblings.retain(|sibling| !sibling.nodes.iter().any(|node| self.env.is_silent(*node)));
+        siblings.retain(|sibling| {
+            let silent = sibling.nodes.iter().find(|node| self.env.is_silent(**node));
+            if let Some((store, node)) = self.checkpoints.as_ref().zip(silent) {
+                store.note_unanswered(*node);
+            }
+            silent.is_none()
+        });
         siblings
     }
 

@@ -11,12 +11,13 @@ use std::path::{Path, PathBuf};
 
 const TABLES: &str = "create table users (id int primary key, name text);
     create table events (id int primary key, owner int, amount numeric);
+    create function twice(int) returns int immutable language sql as 'select $1 * 2';
     insert into users select g, md5(g::text) from generate_series(1, 50) g;
     insert into events select g, g % 60, g * 0.5 from generate_series(1, 1000) g";
 /// The last one imports the first.
 const VIEWS: [&str; 4] = [
     "select e.id, amount, name from events e left join users u on u.id = owner",
-    "select id, lag(amount) over (partition by owner order by id) from events",
+    "select twice(id), lag(amount) over (partition by owner order by id) from events",
     "select id from events where mz_now() < 9000000000000000 + id",
     "select name, sum(amount), max(id) from v0 group by name",
 ];
@@ -156,6 +157,10 @@ fn a_damaged_checkpoint_is_replaced_by_a_rebuild() {
             all(&sql, &["update events set amount = amount + 1"]).await;
             assert_right(&sql).await;
             said(&node.server, message);
+            let reasons = format!(
+                "select bool_or(rebuild_reason like '%{message}%') from mz_internal.mz_view_storage"
+            );
+            soon(&sql, &reasons, "t").await;
         }
     });
 }

@@ -136,14 +136,9 @@ impl Checkpoint {
             )
         };
         let decoded = codec::decode(VERSION..=VERSION, DESCRIPTION_BYTES_MAX, description);
-        let (writer, time, mut dataflows): StoredCheckpoint = decoded.map_err(|_| invalid())?;
-        for state in dataflows.values_mut() {
-            if let Some(reason) = state.outdated(writer == build) {
-                state.since = Err(reason);
-            }
-        }
+        let (writer, time, dataflows): StoredCheckpoint = decoded.map_err(|_| invalid())?;
         let mut runs = runs.iter().cloned();
-        let dataflows = map_traces(
+        let mut dataflows = map_traces(
             dataflows,
             |StoredTrace {
                  stays_in_memory,
@@ -173,11 +168,16 @@ impl Checkpoint {
                 })
             },
         )?;
+        for state in dataflows.values_mut() {
+            if let Some(reason) = state.outdated(writer == build) {
+                state.since = Err(reason);
+            }
+        }
         Ok(Checkpoint { time, dataflows })
     }
 }
 
-impl DataflowState<StoredTrace> {
+impl DataflowState<CapturedTrace> {
     /// Why this process might not retract the same bytes as the traces have.
     fn outdated(&self, is_same_build: bool) -> Option<String> {
         let mut libraries = self.libraries.iter();
@@ -191,10 +191,21 @@ impl DataflowState<StoredTrace> {
         }
         let mut traces = self.workers.iter().flatten();
         let has_errors = self.has_failed_operands
-            || traces.any(|trace| trace.stays_in_memory && !trace.batches.is_empty());
+            || traces.any(|trace| trace.stays_in_memory && has_rows(trace));
         (has_errors && !is_same_build)
             .then(|| "its checkpoint has error messages of another build".to_owned())
     }
+}
+
+/// Rows that have been retracted do not count. The trace must be in memory.
+fn has_rows(trace: &CapturedTrace) -> bool {
+    let mut rows = MergedRows::new(trace.batches.iter(), Scan::at(T::MAX));
+    while let Some(row) = rows.next_row().expect("no file is read") {
+        if !row.updates.is_empty() {
+            return true;
+        }
+    }
+    false
 }
 
 fn map_traces<A, B>(

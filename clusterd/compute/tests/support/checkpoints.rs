@@ -356,13 +356,26 @@ fn view_of(expr: ScalarExpr) -> Dataflow {
 
 #[test]
 fn only_a_dataflow_with_errors_needs_the_same_build() {
-    for divisor in [0, 1] {
-        let view = view_of(call("int8div", vec![col(0), int(divisor)], SqlType::Int64));
+    for is_deleted in [false, true] {
+        // No random row has this key.
+        let divisor = call("int8mi", vec![col(0), int(99)], SqlType::Int64);
+        let view = view_of(call("int8div", vec![int(1), divisor], SqlType::Int64));
         let mut restarts = Restarts::start(vec![view.clone()], view, 3);
-        restarts.write(10);
+        let failing = Row::pack([Datum::Int64(99), Datum::Null, Datum::Null, Datum::Null]);
+        restarts
+            .engine
+            .commit(vec![(1, vec![(failing.clone(), 1)])]);
+        let deletion = || vec![(1, vec![(failing.clone(), -1)])];
+        if is_deleted {
+            restarts.engine.commit(deletion());
+        }
         restarts.build = 1;
         let checkpoint = restarts.checkpoint();
-        assert_eq!(restarts.restart(checkpoint, 0)[0].is_ok(), divisor != 0);
+        if !is_deleted {
+            restarts.granted = restarts.engine.commit(deletion());
+        }
+        restarts.write(1);
+        assert_eq!(restarts.restart(checkpoint, 0)[0].is_ok(), is_deleted);
     }
 }
 

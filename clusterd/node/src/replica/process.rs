@@ -11,10 +11,10 @@ use compute::{Link, ProcessConfig, Replica, ReplicaConfig, ReplicaHandle};
 use host::metrics::BusyMeter;
 use host::{Clock, TaskHandle};
 use parking_lot::Mutex;
-use protocol::Epoch;
 use protocol::checkpoints::CheckpointId;
 use protocol::instance::ProcessOrder;
 use protocol::monitoring::ViewStorageReport;
+use protocol::{Epoch, Response};
 use repr::GlobalId;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -70,12 +70,18 @@ impl Process {
         };
         let (state, listener) = storage.listen();
         let sessions = Sessions::new(standings.clone());
-        let responses = Arc::clone(&sessions);
+        let (responses, store) = (Arc::clone(&sessions), context.checkpoints.clone());
+        let respond = move |response| {
+            if let (Response::DataflowFailed { id, error, .. }, Some(store)) = (&response, &store) {
+                store.note_failure(*id, error);
+            }
+            responses.respond(response);
+        };
         let (handle, links) = Replica::spawn(
             config,
             process,
             Arc::new(storage.clone()),
-            Arc::new(move |response| responses.respond(response)),
+            Arc::new(respond),
             Arc::clone(&host.clock),
             &*host.spawn,
         )?;

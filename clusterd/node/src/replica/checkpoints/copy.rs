@@ -51,14 +51,15 @@ impl CheckpointOffer {
                 stream: None,
             }
         } else {
-            tokio::select! {
+            let answer = tokio::select! {
                 biased;
-                offer = CheckpointOffer::request_remote(env, node, call) => offer?,
-                () = overdue(env, node) => {
-                    store.note_rebuild(&format!("node {} has not answered the request for its checkpoint", node.0));
-                    return None;
-                }
+                answer = CheckpointOffer::request_remote(env, node, call) => answer,
+                () = overdue(env, node) => None,
+            };
+            if answer.is_none() {
+                store.note_unanswered(node);
             }
+            answer??
         };
         store
             .check_origin(&offer.manifest)
@@ -67,7 +68,12 @@ impl CheckpointOffer {
             .map(|()| offer)
     }
 
-    async fn request_remote(env: &Env, node: NodeId, call: CopyCall) -> Option<CheckpointOffer> {
+    /// `None` if the node does not answer.
+    async fn request_remote(
+        env: &Env,
+        node: NodeId,
+        call: CopyCall,
+    ) -> Option<Option<CheckpointOffer>> {
         let message = Message::new(Lane::Bulk, Kind::COPY_CHECKPOINT, cluster::encode(&call));
         let stream = env
             .transport()
@@ -75,12 +81,15 @@ impl CheckpointOffer {
             .await
             .ok()?;
         let mut receiver = MessageReceiver::new(stream.receiver);
-        let (id, bytes): (_, Vec<u8>) = receive(env, &mut receiver, PIECE_WITHIN).await?;
-        Some(CheckpointOffer {
+        let Some(message) = receiver.next().await else {
+            return Some(None);
+        };
+        let (id, bytes): (_, Vec<u8>) = message.ok()?;
+        Some(Some(CheckpointOffer {
             id,
             manifest: Arc::new(Manifest::decode(&bytes).ok()?),
             stream: Some((MessageSender::new(stream.sender), receiver)),
-        })
+        }))
     }
 
     pub fn id(&self) -> CheckpointId {

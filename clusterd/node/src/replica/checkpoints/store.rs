@@ -8,7 +8,7 @@ use host::metrics::{IntCounter, counter};
 use parking_lot::Mutex;
 use parts::Store;
 use protocol::checkpoints::CheckpointId;
-use repr::{GlobalId, ReplicaId, SqlError, Timestamp};
+use repr::{GlobalId, NodeId, ReplicaId, SqlError, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -292,6 +292,30 @@ impl CheckpointStore {
     /// Records why no dataflow resumes.
     pub fn note_rebuild(&self, reason: &str) {
         tracing::warn!(reason, "a checkpoint of views is not used");
+        self.set_reasons(reason);
+    }
+
+    /// The other replica may have no checkpoint at all, so this is not worth a warning.
+    pub fn note_unanswered(&self, node: NodeId) {
+        if self.status.lock().rebuilt.is_empty() {
+            self.set_reasons(&format!(
+                "node {} of another replica could not be asked for a checkpoint",
+                node.0
+            ));
+        }
+    }
+
+    /// A dataflow that fails is built again from its tables.
+    pub fn note_failure(&self, dataflow: GlobalId, error: &SqlError) {
+        if self.time_of(dataflow).is_some() {
+            self.status
+                .lock()
+                .rebuilt
+                .insert(dataflow, format!("it has failed: {}", error.message));
+        }
+    }
+
+    fn set_reasons(&self, reason: &str) {
         let state = self.env.storage().view();
         self.status.lock().rebuilt = state
             .catalog()
