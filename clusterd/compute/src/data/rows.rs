@@ -189,7 +189,9 @@ pub fn trim<I>(items: &mut Vec<I>) {
     const SPARE_BYTES_MIN: usize = 1 << 10;
     const COPIED_BYTES_MAX: usize = 1 << 20;
     let used = size_of_val(&items[..]);
-    if used <= COPIED_BYTES_MAX && items.capacity() * size_of::<I>() >= 2 * used + SPARE_BYTES_MIN {
+    if used <= COPIED_BYTES_MAX
+        && items.capacity() * size_of::<I>() >= used + used / 2 + SPARE_BYTES_MIN
+    {
         items.shrink_to_fit();
     }
 }

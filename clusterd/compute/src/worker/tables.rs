@@ -303,7 +303,8 @@ impl ComputeWorker {
                 let sources = running.sources.iter_mut();
                 for source in sources.filter(|source| source.shard() == write.shard) {
                     let times = lower.max(source.resume)..changes.upper;
-                    if !times.is_empty() {
+                    // Segments that the snapshot has would be read from disk in vain.
+                    if !times.is_empty() || matches!(write.updates, Written::Rows(_)) {
                         source.commits.push_back(Commit {
                             times,
                             updates: write.updates.clone(),

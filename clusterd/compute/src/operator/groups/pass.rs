@@ -145,6 +145,11 @@ impl<L: GroupLogic> Pass<L> {
         let Some((first, chunk)) = self.changes.seek(None)? else {
             return Ok(false);
         };
+        // Heads are quick to load, so they are cached only when their group changes.
+        let uncached_rows_max = groups
+            .logic
+            .new_heads()
+            .map_or(UNCACHED_NEW_ROWS_MAX, |_| usize::MAX);
         // The chunks of one batch are single batches.
         let (keys, mut packer) = (&chunk[0].keys, RowPacker::new());
         let start = keys.search(0..keys.len(), PrefixedBytes::new(first.as_bytes()));
@@ -166,7 +171,7 @@ impl<L: GroupLogic> Pass<L> {
                     is_changed: false,
                     rows: 0,
 
-                    uncached_rows_max: UNCACHED_NEW_ROWS_MAX,
+                    uncached_rows_max,
                 }
             }));
         let uncached = self.listed.iter().filter(|group| group.cached.is_none());
