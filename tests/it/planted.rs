@@ -157,7 +157,7 @@ fn planted_bugs_of_checkpoints_are_caught() {
     assert_noticed(&[
         (
             "h110",
-            "maintenance::on_disk::replicas::all_processes_resume_when_one_has_failed",
+            "maintenance::on_disk::replicas::processes_with_different_checkpoints_do_not_resume",
         ),
         (
             "h111",

@@ -40,8 +40,39 @@ const HAS_CHECKPOINT: &str = "checkpoint_age_seconds is not null";
 #[ignore = "slow"]
 fn all_processes_resume_when_one_has_failed() {
     run(async {
-        let (mut mesh, sql, dir) =
+        let (mut mesh, sql, _dir) =
             with_cluster("processes 2, workers 2, placement (#1, #2)", on_disk).await;
+        create_views(&sql).await;
+        await_all(&sql, 8, HAS_CHECKPOINT).await;
+        mesh.node_mut(VICTIM).kill9();
+        all(
+            &sql,
+            &["update events set amount = -amount where id % 7 = 0"],
+        )
+        .await;
+        outlast_read_window(&sql).await;
+        mesh.spawn(VICTIM).unwrap();
+        await_all(&sql, 8, "resumed").await;
+        all(&sql, &["delete from events where id % 3 = 0"]).await;
+        assert_right(&sql).await;
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn processes_with_different_checkpoints_do_not_resume() {
+    run(async {
+        let (mut mesh, sql, dir) = with_cluster("processes 2, placement (#1, #2)", on_disk).await;
+        // This keeps the older checkpoint usable.
+        for table in ["events", "users"] {
+            all(
+                &sql,
+                &[&format!(
+                    "alter table {table} set (retain history for '1h')"
+                )],
+            )
+            .await;
+        }
         create_views(&sql).await;
         await_all(&sql, 8, HAS_CHECKPOINT).await;
         mesh.node_mut(VICTIM).kill9();
@@ -53,34 +84,25 @@ fn all_processes_resume_when_one_has_failed() {
         for file in files_in(&views) {
             std::fs::copy(&file, saved.join(file.file_name().unwrap())).unwrap();
         }
-        all(
-            &sql,
-            &["update events set amount = -amount where id % 7 = 0"],
-        )
-        .await;
-        outlast_read_window(&sql).await;
-        // This keeps the saved checkpoint usable.
-        all(
-            &sql,
-            &[
-                "alter table events set (retain history for '1h')",
-                "alter table users set (retain history for '1h')",
-            ],
-        )
-        .await;
         mesh.spawn(VICTIM).unwrap();
         await_all(&sql, 8, "resumed").await;
-        until("the checkpoint is replaced", async || {
+        let is_replaced_in = |views: &Path| {
             files_in(&saved).iter().all(|file| {
                 file.extension().unwrap() != "checkpoint"
                     || !views.join(file.file_name().unwrap()).exists()
             })
+        };
+        until("the checkpoint is replaced", async || {
+            is_replaced_in(&views)
         })
         .await;
-        all(&sql, &["delete from events where id % 3 = 0"]).await;
-        assert_right(&sql).await;
 
-        // Now the two have different checkpoints.
+        let other = mesh.node(1).data_dir().join("views");
+        until("the other process has replaced it", async || {
+            is_replaced_in(&other)
+        })
+        .await;
+
         mesh.node_mut(VICTIM).kill9();
         std::fs::remove_dir_all(&views).unwrap();
         std::fs::rename(saved, views).unwrap();
