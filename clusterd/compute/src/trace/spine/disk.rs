@@ -1,8 +1,8 @@
 //! The oldest batches of a trace, which are on disk or on their way there.
 //!
 //! Other threads write, merge and load them. Until such a job is done, readers get its inputs. A batch
-//! is merged with all newer ones when these together have become several times as large, or when much of
-//! the trace would cancel out.
+//! is merged with all newer ones when these together have become as large, or when much of the trace
+//! would cancel out.
 
 use crate::data::types::T;
 use crate::pace;
@@ -14,9 +14,6 @@ use timely::progress::Antichain;
 
 /// All batches are merged when this fraction of their updates are retractions that can cancel.
 const RETRACTED_PART: usize = 5;
-/// A batch is merged when the newer ones have this many times its updates. A greater factor writes less,
-/// and leaves more batches to search, though their filters spare most reads.
-const NEWER_FACTOR: usize = 3;
 
 pub struct DiskLayers {
     /// Ordered from oldest to newest.
@@ -110,7 +107,7 @@ impl DiskLayers {
         let (mut newer_updates, mut first) = (None, None);
         for at in (busy.map_or(0, |busy| busy + 1)..self.layers.len()).rev() {
             let updates = self.layers[at].batches[0].len();
-            if Some(updates * NEWER_FACTOR) <= newer_updates {
+            if Some(updates) <= newer_updates {
                 first = Some(at);
             }
             *newer_updates.get_or_insert(0) += updates;
