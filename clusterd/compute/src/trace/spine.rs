@@ -162,7 +162,7 @@ impl RowSpine {
         let settled = &self.layers[..self.settled()];
         let frees_disk = || {
             self.disk
-                .is_mostly_cancelled_by(settled.iter().map(Layer::retractions).sum())
+                .is_mostly_cancelled_by(settled.iter().flat_map(Layer::batches))
         };
         if self.account.must_evict() || self.disk.disk_bytes() > 0 && frees_disk() {
             return Some(settled.len());

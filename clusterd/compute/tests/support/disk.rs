@@ -72,12 +72,18 @@ impl TestDisk {
         self.files.reads()
     }
 
-    fn is_in_use(&self) -> bool {
-        self.parts
-            .lock()
-            .unwrap()
+    /// The entries of all parts that are in use.
+    fn entries(&self) -> u64 {
+        let parts = self.parts.lock().unwrap();
+        parts
             .iter()
-            .any(|part| part.strong_count() > 0)
+            .filter_map(Weak::upgrade)
+            .map(|part| part.stats.entries)
+            .sum()
+    }
+
+    fn is_in_use(&self) -> bool {
+        self.entries() > 0
     }
 }
 
@@ -249,6 +255,34 @@ fn deleted_rows_leave_the_disk() {
     scenario.grant(Some(ts));
     assert_eq!(peeked(&mut scenario.engine, 5, ts), Ok(vec![]));
     wait_until("all updates have cancelled", || !scenario.disk.is_in_use());
+}
+
+/// Its trace has retractions, so that deletions are positive there.
+#[test]
+fn deleted_rows_leave_the_files_of_a_temporal_filter() {
+    let until = lit(Datum::MzTimestamp(1 << 40), SqlType::MzTimestamp);
+    let filter = Mfp {
+        temporal: vec![TemporalBound::Until(until)],
+        ..Mfp::identity(1)
+    };
+    let disk = TestDisk::default();
+    let storage = disk.storage();
+    let mut engine = replica_on(&storage, (1, 1));
+    engine.create(
+        dataflow(100, vec![(1, source(1, filter))], get(1), 1, &[0]),
+        engine.upper() - 1,
+    );
+    for (rows, diff, left) in [(1000, 1, 1000), (900, -1, 100)] {
+        let updates = (0..rows).map(|n| (Row::pack([Datum::Int64(n)]), diff));
+        let ts = engine.commit(vec![(1, updates.collect())]);
+        engine.command(Command::AllowCompaction {
+            id: GlobalId(100),
+            frontier: Some(ts),
+        });
+        wait_until("the filter and the result have each row once", || {
+            disk.entries() == 2 * left && storage.used_bytes() == 0
+        });
+    }
 }
 
 #[test]

@@ -12,8 +12,8 @@ use crate::trace::{TraceBatch, stored};
 use differential_dataflow::trace::{BatchReader, Description};
 use timely::progress::Antichain;
 
-/// All batches are merged when this fraction of their updates are retractions that can cancel.
-const RETRACTED_PART: usize = 5;
+/// All batches are merged when this fraction of their updates can cancel others.
+const CANCELLING_PART: usize = 5;
 
 pub struct DiskLayers {
     /// Ordered from oldest to newest.
@@ -68,9 +68,13 @@ impl DiskLayers {
         self.batches().map(figure).sum()
     }
 
-    /// Whether so many retractions are worth a merge of all layers.
-    pub fn is_mostly_cancelled_by(&self, retractions: usize) -> bool {
-        (1..=retractions * RETRACTED_PART).contains(&self.sum(TraceBatch::len))
+    /// Whether these newer batches cancel enough to be worth a merge of all layers.
+    pub fn is_mostly_cancelled_by<'a>(&self, newer: impl Iterator<Item = &'a TraceBatch>) -> bool {
+        self.is_worth_merging(cancelling_pairs(self.batches(), newer))
+    }
+
+    fn is_worth_merging(&self, pairs: usize) -> bool {
+        (1..=pairs * CANCELLING_PART).contains(&self.sum(TraceBatch::len))
     }
 
     /// Appends consecutive batches, and writes those that are in memory.
@@ -101,7 +105,7 @@ impl DiskLayers {
         if busy.is_none() && account.may_load(self.sum(TraceBatch::loaded_bytes)) {
             return Some(DiskStep::Load);
         }
-        if busy.is_none() && self.is_mostly_cancelled_by(self.cancellable(since)) {
+        if busy.is_none() && self.is_worth_merging(self.cancellable(since)) {
             return Some(DiskStep::Merge(0));
         }
         let (mut newer_updates, mut first) = (None, None);
@@ -115,13 +119,14 @@ impl DiskLayers {
         first.map(DiskStep::Merge)
     }
 
-    /// The retractions that a merge at `since` could cancel, and that no merge has tried to.
+    /// The pairs of updates that a merge at `since` could cancel, and that no merge has tried to.
     fn cancellable(&self, since: &Antichain<T>) -> usize {
-        let is_untried = |(at, batch): &(usize, &TraceBatch)| {
-            is_before(batch, since) && (*at > 0 || !is_before(batch, batch.description().since()))
-        };
-        let untried = self.batches().enumerate().filter(is_untried);
-        untried.map(|(_, batch)| batch.retractions()).sum()
+        let mut batches = self
+            .batches()
+            .filter(|batch| is_before(batch, since))
+            .peekable();
+        let compacted = batches.next_if(|batch| is_before(batch, batch.description().since()));
+        cancelling_pairs(compacted.into_iter(), batches)
     }
 
     /// Returns the content of all layers if it has moved back into memory.
@@ -173,6 +178,23 @@ impl DiskLayers {
         let on_disk = self.batches().filter_map(TraceBatch::on_disk);
         self.bytes = on_disk.map(|batch| batch.run().bytes()).sum();
     }
+}
+
+/// An upper bound of the pairs of opposite updates of which one is among the newer batches. Either sign
+/// may come first: a temporal filter keeps retractions, which insertions cancel.
+fn cancelling_pairs<'a, 'b>(
+    older: impl Iterator<Item = &'a TraceBatch>,
+    newer: impl Iterator<Item = &'b TraceBatch>,
+) -> usize {
+    let by_sign = |(positive, negative): (usize, usize), batch: &TraceBatch| {
+        (
+            positive + batch.len() - batch.retractions(),
+            negative + batch.retractions(),
+        )
+    };
+    let (old_positive, old_negative) = older.fold((0, 0), by_sign);
+    let (positive, negative) = newer.fold((0, 0), by_sign);
+    negative.min(old_positive + positive) + positive.min(old_negative)
 }
 
 /// Whether compaction to `since` gives all updates of the batch the same time.
