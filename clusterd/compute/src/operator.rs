@@ -13,6 +13,7 @@ pub mod half_join;
 pub mod import;
 pub mod inbox;
 pub mod join;
+pub mod keying;
 pub mod merging;
 pub mod ok_err;
 pub mod pieces;

@@ -15,9 +15,10 @@ use crate::data::types::*;
 use crate::operator::activity::Activity;
 use crate::operator::arrange::{Arrangement, arrange, arrange_errors, arrange_keyed, flatten};
 use crate::operator::import::{Gate, ImportPort};
+use crate::operator::keying::Keying;
 use crate::operator::ok_err::{Changes, row_by_row, union};
 use crate::operator::row_mfp::RowMfp;
-use crate::operator::source::{KeyedRowMfp, SourceInput, SourcePort, count_uses, import_below};
+use crate::operator::source::{SourceInput, SourcePort, count_uses, import_below};
 use crate::operator::subexpressions::shared;
 use crate::operator::subscribe::SubscribeSink;
 use crate::operator::{
@@ -319,12 +320,13 @@ impl<'s> Context<'s> {
             .cloned()
             .chain(split.value.iter().map(|c| ScalarExpr::Column(*c)))
             .collect();
-        let splitter = KeyedRowMfp::new(
+        let keying = Keying::split(
             &reduce::compose(block, &columns),
             split.key.len(),
             skip_null_keys,
         );
-        self.keyed_input(shard, splitter)
+        let (mut keyed, errs) = self.keyed_inputs(shard, keying);
+        (keyed.remove(0), errs)
     }
 
     fn table_input(&mut self, shard: ShardId, mfp: &Mfp) -> (Rows<'s>, Rows<'s>) {
@@ -335,11 +337,11 @@ impl<'s> Context<'s> {
         (rows, err_rows)
     }
 
-    fn keyed_input(&mut self, shard: ShardId, splitter: KeyedRowMfp) -> (KeyedRows<'s>, Rows<'s>) {
-        let (oks, keyed) = self.new_input::<KeyedUpdate>();
+    fn keyed_inputs(&mut self, shard: ShardId, keying: Keying) -> (Vec<KeyedRows<'s>>, Rows<'s>) {
+        let (oks, keyed) = (0..keying.outputs()).map(|_| self.new_input()).unzip();
         let (errs, err_rows) = self.new_input::<Update>();
         self.sources
-            .push(SourcePort::keyed(shard, splitter, oks, errs));
+            .push(SourcePort::keyed(shard, keying, oks, errs));
         (keyed, err_rows)
     }
 

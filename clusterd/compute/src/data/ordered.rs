@@ -48,7 +48,8 @@ impl OrderKey {
     }
 
     #[inline]
-    pub fn finish(&mut self, payload: Option<RowRef<'_>>) -> Row {
+    pub fn finish(&mut self, payload: Option<RowRef<'_>>) -> RowRef<'_> {
+        self.packer.clear();
         self.bytes
             .resize(self.bytes.len().next_multiple_of(COLUMN_BYTES), 0);
         self.packer
@@ -57,7 +58,7 @@ impl OrderKey {
         payload
             .into_iter()
             .for_each(|row| self.packer.extend_row(row));
-        self.packer.finish_row()
+        self.packer.as_row_ref()
     }
 
     /// Appends the first datum of a row's order key, which must be decodable and not NULL.
@@ -76,23 +77,22 @@ impl OrderKey {
 
 #[inline]
 pub fn section(row: RowRef<'_>) -> usize {
-    let Datum::Bytes([section, ..]) = row.column(0) else {
-        unreachable!("the row has an order key")
-    };
-    usize::from(*section)
+    // Decoding the column would take several times as long.
+    let column = row.iter().take_packed(1).as_bytes();
+    usize::from(column[column.len() - COLUMN_BYTES])
 }
 
 /// No row of the section is less than this one, and all rows of earlier sections are.
 pub fn section_start(section: usize) -> Row {
     let mut key = OrderKey::default();
     key.begin(section);
-    key.finish(None)
+    key.finish(None).to_row()
 }
 
 #[inline]
 pub fn payload(row: RowRef<'_>) -> RowRef<'_> {
     let mut columns = row.iter();
-    while let Some(Datum::Bytes(_)) = columns.next() {}
+    while !columns.take_packed(1).starts_with_null() {}
     columns.remainder()
 }
 
@@ -127,7 +127,7 @@ mod tests {
                     let plain = Row::pack([datum]);
                     key.begin(1);
                     key.push(datum, is_descending, nulls_last);
-                    let row = key.finish(Some(plain.as_ref()));
+                    let row = key.finish(Some(plain.as_ref())).to_row();
                     assert_eq!(
                         (section(row.as_ref()), payload(row.as_ref())),
                         (1, plain.as_ref())

@@ -113,6 +113,7 @@ struct Term {
     numeric: Option<(u16, usize)>,
     /// For a sum of integers, its slot.
     integer: Option<usize>,
+    is_count: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -207,6 +208,7 @@ impl AccumPlan {
             nulls: self.args[arg].1.filter(|_| is_first),
             numeric: None,
             integer: None,
+            is_count: matches!(slots, Slots::Count),
         };
         match slots {
             Slots::Count if term.nulls.is_none() => return,
@@ -307,6 +309,7 @@ impl AccumPlan {
                     .nulls
                     .into_iter()
                     .for_each(|nulls| add(slots, nulls, diff)),
+                None if term.is_count => {}
                 None => self.accumulate_any(term, value, diff, slots, sparse),
             }
         }

@@ -56,6 +56,12 @@ pub trait GroupLogic: 'static {
         self.apply_row(state, row, count);
     }
 
+    /// Takes note of the output of a loaded state without producing it. If the logic returns false, it is
+    /// asked to emit that output instead.
+    fn settle(&mut self, _state: &mut Self::State) -> bool {
+        false
+    }
+
     /// Emits the difference between the group's output at `time` and the output emitted before.
     fn emit(&mut self, key: &Row, state: &mut Self::State, time: T, out: &mut Changes);
     /// As `emit`, for groups that take long: emits a part of it and takes what that cost off

@@ -97,12 +97,12 @@ pub fn demux<'s, D: 'static>(
 }
 
 /// Rows produced between two clock checks.
-const ROWS_PER_PIECE: usize = 128;
+pub const ROWS_PER_PIECE: usize = 128;
 /// Bytes produced between two clock checks.
-const BYTES_PER_PIECE: usize = 64 << 10;
+pub const BYTES_PER_PIECE: usize = 64 << 10;
 /// Bytes that an operator produces per activation, so that downstream operators can consume them
 /// before there are more.
-const BYTES_PER_ACTIVATION: usize = 16 << 20;
+pub const BYTES_PER_ACTIVATION: usize = 16 << 20;
 
 /// A stateless operator: `logic` turns each row into rows or errors, and returns the number of
 /// bytes produced. When the operator's time is up, the remaining input waits; it is discarded when

@@ -37,65 +37,43 @@ mod values;
 use crate::data::types::*;
 use crate::operator::accum::{Accum, AccumPlan, CounterPacker, TOTAL};
 use crate::operator::groups::{GroupLogic, maintain};
-use crate::operator::inbox::Inbox;
-use crate::operator::ok_err::{Changes, OkErr, demux};
+use crate::operator::keying::Keying;
+use crate::operator::ok_err::Changes;
 use crate::operator::row_mfp::RowMfp;
 use crate::operator::subexpressions::shared;
-use crate::pace::SchedulerHandle;
-use crate::pace::is_piece_spent;
 use crate::trace::batch::NewCombiner;
 use crate::trace::footprint::{Footprint, NegativeCounter};
-use plan::agg::ReductionKind;
 use plan::lir::ReducePlan;
 use plan::{Mfp, ScalarExpr};
 use repr::{Row, RowPacker, RowRef, SqlError, SqlState};
-use smallvec::SmallVec;
-use std::rc::Rc;
-use timely::container::NoopBuilder;
-use timely::dataflow::channels::pact::Pipeline;
-use timely::dataflow::operators::Capability;
-use timely::dataflow::operators::generic::Operator;
+use stages::Stages;
 
-pub use local_sums::LocalSums;
-pub use sets::{key_and_arguments, logic_of_rows, reads_all_values, reduce_keyed};
-pub use stages::Stages;
+pub use sets::{key_and_arguments, logic_of_rows, reads_all_values};
 
-/// Whether all aggregates can be accumulated in counters.
-pub fn adds_up(plan: &ReducePlan) -> bool {
-    plan.aggregates
-        .iter()
-        .all(|a| a.func.kind() == ReductionKind::Accumulable && !a.distinct)
+/// Derives the inputs of [`reduce`] from the output of an MFP.
+pub fn keying(input: &Mfp, plan: &ReducePlan) -> Keying {
+    match Stages::of(plan) {
+        Some(stages) => stages.keying(input),
+        None => Keying::split(&key_and_arguments(input, plan), plan.group_key.len(), false),
+    }
 }
 
-/// Groups the output of `input`, an MFP over `rows`.
+/// The rows and the errors, given the outputs of [`keying`].
 pub fn reduce<'s>(
-    rows: Rows<'s>,
-    input: &Mfp,
+    mut keyed: Vec<KeyedRows<'s>>,
     plan: &ReducePlan,
     footprint: &Footprint,
     name: &str,
 ) -> (Rows<'s>, Vec<Rows<'s>>) {
-    if !adds_up(plan) {
-        return sets::reduce(rows, input, plan, footprint, name);
+    if let Some(stages) = Stages::of(plan) {
+        return stages.render(keyed, footprint, name);
     }
-    let (evaluate, sums) = local(input, plan);
-    let (summed, row_errs) = sum_locally(rows, evaluate, sums, name);
-    let (oks, errs) = total(summed, plan, footprint, name);
-    (oks, vec![row_errs, errs])
-}
-
-/// An MFP that evaluates key and arguments over the output of `input`, and the sums that consume
-/// its output.
-pub fn local(input: &Mfp, plan: &ReducePlan) -> (RowMfp, LocalSums) {
-    let accum = AccumPlan::new(&plan.aggregates);
-    let exprs: Vec<ScalarExpr> = plan.group_key.iter().chain(accum.args()).cloned().collect();
-    let keys = plan.group_key.len();
-    let evaluate = RowMfp::with_values(&compose(input, &exprs), &[input.input_arity], keys);
-    (evaluate, LocalSums::new(accum, keys))
+    let (oks, errs) = sets::reduce(keyed.remove(0), plan, footprint, name);
+    (oks, vec![errs])
 }
 
 /// Maintains the groups, given the changes from local sums.
-pub fn total<'s>(
+fn total<'s>(
     summed: KeyedRows<'s>,
     plan: &ReducePlan,
     footprint: &Footprint,
@@ -139,78 +117,6 @@ pub fn compose(input: &Mfp, exprs: &[ScalarExpr]) -> Mfp {
         }
     }
     shared(&block)
-}
-
-/// Evaluates group key and arguments of each row and sums them up per activation.
-fn sum_locally<'s>(
-    rows: Rows<'s>,
-    mut evaluate: RowMfp,
-    mut sums: LocalSums,
-    name: &str,
-) -> (KeyedRows<'s>, Rows<'s>) {
-    let name = format!("{name} (local sums)");
-    let scope = rows.scope();
-    let dropped = Footprint::building().dropped();
-    let changes =
-        rows.unary::<NoopBuilder<OkErr<KeyedUpdate>>, _, _, _>(Pipeline, &name, move |_, info| {
-            let scheduler =
-                SchedulerHandle::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
-            let mut inbox = Inbox::default();
-            let mut unfinished = None;
-            move |input, output| {
-                inbox.receive(input);
-                if dropped.get() {
-                    inbox.clear();
-                    unfinished = None;
-                }
-                let mut slice = scheduler.begin();
-                let mut out = OkErr::default();
-                let mut held: Option<Capability<T>> = None;
-                while (unfinished.is_some() || !inbox.is_empty())
-                    && slice.may_continue()
-                    && let Some((capability, mut data)) =
-                        unfinished.take().or_else(|| inbox.next_updates())
-                {
-                    if held.as_ref().is_none_or(|h| capability.time() < h.time()) {
-                        held = Some(capability.retain(0));
-                    }
-                    let held = held.as_ref().expect("just set");
-                    while !is_piece_spent()
-                        && let Some((row, time, diff)) = data.next()
-                    {
-                        let added = evaluate.view(&[row.as_ref()], |row| {
-                            sums.add(&row, time, diff, &mut out.oks)
-                        });
-                        if let Err(error) = added {
-                            out.push_err(&error, time, diff);
-                        }
-                        if out.is_full() {
-                            output.session_with_builder(held).give_container(&mut out);
-                        }
-                    }
-                    unfinished = (data.len() > 0).then_some((capability, data));
-                }
-                if let Some(held) = held {
-                    sums.flush(&mut out.oks);
-                    if !out.is_empty() {
-                        output.session_with_builder(&held).give_container(&mut out);
-                    }
-                }
-                scheduler.end(unfinished.is_some() || !inbox.is_empty());
-            }
-        });
-    demux(changes, &name)
-}
-
-/// The key of a row, and each of its arguments.
-#[inline]
-fn split_row(row: RowRef<'_>, key_arity: usize) -> (RowRef<'_>, SmallVec<[RowRef<'_>; 16]>) {
-    let (mut columns, mut arguments) = (row.iter(), SmallVec::new());
-    let key = columns.take_packed(key_arity);
-    while !columns.is_done() {
-        arguments.push(columns.take_packed(1));
-    }
-    (key, arguments)
 }
 
 /// The output last emitted for a group.
@@ -315,6 +221,20 @@ struct SumState {
     last_output: LastOutput,
 }
 
+impl Sums {
+    fn result(&mut self, state: &SumState) -> LastOutput {
+        match i64::try_from(state.accum.slot(TOTAL)) {
+            Ok(0) => LastOutput::Nothing,
+            Ok(1..) => self
+                .plan
+                .finish_row(&state.accum, &mut self.output.packer)
+                .into(),
+            Ok(..0) => LastOutput::Error(Box::new(negative_group(&self.negative_counter))),
+            Err(_) => LastOutput::Error(Box::new(SqlError::too_many_rows())),
+        }
+    }
+}
+
 impl GroupLogic for Sums {
     type State = SumState;
 
@@ -331,16 +251,13 @@ impl GroupLogic for Sums {
         self.counters.pack(&state.accum)
     }
 
+    fn settle(&mut self, state: &mut SumState) -> bool {
+        state.last_output = self.result(state);
+        true
+    }
+
     fn emit(&mut self, key: &Row, state: &mut SumState, time: T, out: &mut Changes) {
-        let now = match i64::try_from(state.accum.slot(TOTAL)) {
-            Ok(0) => LastOutput::Nothing,
-            Ok(1..) => self
-                .plan
-                .finish_row(&state.accum, &mut self.output.packer)
-                .into(),
-            Ok(..0) => LastOutput::Error(Box::new(negative_group(&self.negative_counter))),
-            Err(_) => LastOutput::Error(Box::new(SqlError::too_many_rows())),
-        };
+        let now = self.result(state);
         self.output
             .change(key, &mut state.last_output, now, time, out);
     }

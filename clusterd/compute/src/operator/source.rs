@@ -5,13 +5,13 @@
 //! they enter as rows.
 
 use crate::data::types::*;
+use crate::operator::keying::Keying;
 use crate::operator::ok_err::{CONTAINER_LEN, Changes};
-use crate::operator::reduce::LocalSums;
 use crate::operator::row_mfp::RowMfp;
 use plan::lir::{JoinPlan, Node};
 use plan::mir::Id;
 use plan::{Dataflow, Mfp};
-use repr::{GlobalId, RowPacker, RowRef, ShardId};
+use repr::{GlobalId, RowRef, ShardId};
 use std::collections::BTreeMap;
 use timely::container::CapacityContainerBuilder;
 use timely::dataflow::operators::core::input::Handle;
@@ -37,37 +37,10 @@ enum Sink {
         mfp: RowMfp,
         oks: SourceInput<Update>,
     },
-    Sums {
-        mfp: RowMfp,
-        sums: Box<LocalSums>,
-        oks: SourceInput<KeyedUpdate>,
-        out: Vec<KeyedUpdate>,
-    },
     Keyed {
-        splitter: KeyedRowMfp,
-        oks: SourceInput<KeyedUpdate>,
-        out: Vec<KeyedUpdate>,
+        keying: Keying,
+        oks: Vec<SourceInput<KeyedUpdate>>,
     },
-}
-
-/// An MFP whose output is the columns of a key followed by those of a value.
-pub struct KeyedRowMfp {
-    pub mfp: RowMfp,
-    pub keys: usize,
-    /// Drop rows with NULL in their key.
-    pub skip_null_keys: bool,
-    packer: RowPacker,
-}
-
-impl KeyedRowMfp {
-    pub fn new(mfp: &Mfp, keys: usize, skip_null_keys: bool) -> Self {
-        KeyedRowMfp {
-            mfp: RowMfp::new(mfp, &[mfp.input_arity]),
-            keys,
-            skip_null_keys,
-            packer: RowPacker::new(),
-        }
-    }
 }
 
 impl SourcePort {
@@ -91,47 +64,21 @@ impl SourcePort {
         Self::new(shard, Sink::Rows { mfp, oks }, errs)
     }
 
-    pub fn sums(
-        shard: ShardId,
-        mfp: RowMfp,
-        sums: LocalSums,
-        oks: SourceInput<KeyedUpdate>,
-        errs: SourceInput<Update>,
-    ) -> Self {
-        Self::new(
-            shard,
-            Sink::Sums {
-                mfp,
-                sums: Box::new(sums),
-                oks,
-                out: vec![],
-            },
-            errs,
-        )
-    }
-
+    /// `oks` has an input for each output of `keying`.
     pub fn keyed(
         shard: ShardId,
-        splitter: KeyedRowMfp,
-        oks: SourceInput<KeyedUpdate>,
+        keying: Keying,
+        oks: Vec<SourceInput<KeyedUpdate>>,
         errs: SourceInput<Update>,
     ) -> Self {
-        Self::new(
-            shard,
-            Sink::Keyed {
-                splitter,
-                oks,
-                out: vec![],
-            },
-            errs,
-        )
+        Self::new(shard, Sink::Keyed { keying, oks }, errs)
     }
 
     /// The number of columns that the table had when the dataflow was planned.
     pub fn arity(&self) -> usize {
         match &self.sink {
-            Sink::Rows { mfp, .. } | Sink::Sums { mfp, .. } => mfp.input_arity(),
-            Sink::Keyed { splitter, .. } => splitter.mfp.input_arity(),
+            Sink::Rows { mfp, .. } => mfp.input_arity(),
+            Sink::Keyed { keying, .. } => keying.input_arity(),
         }
     }
 
@@ -149,39 +96,10 @@ impl SourcePort {
                 }
                 send_full(oks, &mut self.out.oks);
             }
-            Sink::Sums {
-                mfp,
-                sums,
-                oks,
-                out,
-            } => {
-                if let Err(error) = mfp.view(&[row], |view| sums.add(&view, time, diff, out)) {
-                    self.out.push_err(&error, time, diff);
-                }
-                send_full(oks, out);
-            }
-            Sink::Keyed { splitter, oks, out } => {
-                let KeyedRowMfp {
-                    mfp,
-                    keys,
-                    skip_null_keys,
-                    packer,
-                } = splitter;
-                let split = mfp.view(&[row], |view| {
-                    if *skip_null_keys && (0..*keys).any(|k| view.is_null(k)) {
-                        return;
-                    }
-                    view.pack(0..*keys, packer);
-                    let key = packer.finish_row();
-                    view.pack(*keys..view.arity(), packer);
-                    let value = packer.finish_row();
-                    self.made += key.byte_len() + value.byte_len();
-                    out.push(((key, value), time, diff));
+            Sink::Keyed { keying, oks } => {
+                self.made += keying.add((row, time, diff), &mut self.out, |output, keyed| {
+                    oks[output].send_batch(keyed)
                 });
-                if let Err(error) = split {
-                    self.out.push_err(&error, time, diff);
-                }
-                send_full(oks, out);
             }
         }
         send_full(&mut self.errs, &mut self.out.errs);
@@ -196,11 +114,9 @@ impl SourcePort {
     pub fn flush(&mut self) {
         match &mut self.sink {
             Sink::Rows { oks, .. } => send(oks, &mut self.out.oks),
-            Sink::Sums { sums, oks, out, .. } => {
-                sums.flush(out);
-                send(oks, out);
+            Sink::Keyed { keying, oks } => {
+                keying.flush(|output, keyed| oks[output].send_batch(keyed))
             }
-            Sink::Keyed { oks, out, .. } => send(oks, out),
         }
         send(&mut self.errs, &mut self.out.errs);
     }
@@ -210,21 +126,20 @@ impl SourcePort {
     pub fn advance_to(&mut self, upper: T) {
         match &mut self.sink {
             Sink::Rows { oks, .. } => oks.advance_to(upper),
-            Sink::Sums { oks, .. } => oks.advance_to(upper),
-            Sink::Keyed { oks, .. } => oks.advance_to(upper),
+            Sink::Keyed { oks, .. } => oks.iter_mut().for_each(|oks| oks.advance_to(upper)),
         }
         self.errs.advance_to(upper);
     }
 }
 
 #[inline]
-fn send_full<D: Clone + 'static>(input: &mut SourceInput<D>, out: &mut Vec<D>) {
+fn send_full(input: &mut SourceInput<Update>, out: &mut Vec<Update>) {
     if out.len() >= CONTAINER_LEN {
         send(input, out);
     }
 }
 
-fn send<D: Clone + 'static>(input: &mut SourceInput<D>, out: &mut Vec<D>) {
+fn send(input: &mut SourceInput<Update>, out: &mut Vec<Update>) {
     if !out.is_empty() {
         input.send_batch(out);
         out.clear();

@@ -111,7 +111,7 @@ impl RowOrder {
             self.key
                 .push(Datum::MzTimestamp(by_chance(row)), false, true);
         }
-        self.key.finish(Some(row))
+        self.key.finish(Some(row)).to_row()
     }
 }
 

@@ -170,7 +170,6 @@ impl<L: GroupLogic> Pass<L> {
                     time,
                     is_changed: false,
                     rows: 0,
-
                     uncached_rows_max,
                 }
             }));
@@ -275,7 +274,10 @@ impl<L: GroupLogic> Pass<L> {
                 } else {
                     &mut self.discarded
                 };
-                if !*is_changed || logic.emit_part(columns, state, *time, sink, steps) {
+                if !*is_changed
+                    || logic.settle(state)
+                    || logic.emit_part(columns, state, *time, sink, steps)
+                {
                     (*phase, *is_changed) = (Phase::Reading, false);
                 }
                 self.discarded.oks.clear();

@@ -20,10 +20,11 @@
 //! ```
 
 use super::repeats::RecentUpdates;
-use super::split_row;
 use crate::data::types::*;
 use crate::operator::groups::{GroupLogic, maintain};
-use crate::operator::ok_err::{Changes, row_by_row};
+use crate::operator::keying::Keyer;
+use crate::operator::ok_err::Changes;
+use crate::operator::row_mfp::View;
 use crate::trace::footprint::Footprint;
 use plan::ScalarExpr;
 use repr::{Datum, Row, RowPacker, RowRef};
@@ -32,66 +33,77 @@ use smallvec::SmallVec;
 /// The bits are those of an `int4` that is not negative.
 const SET_ARGUMENTS_MAX: usize = 31;
 
-/// Input and output rows have a key and all `arguments`. In an output row, those of one set of the
-/// `distinct` ones have a value, and all others are NULL.
+/// The input is from [`DistinctKeys`]. An output row has the key and all arguments, which are NULL outside
+/// one set.
 pub fn distinct_values<'s>(
-    rows: Rows<'s>,
-    key_arity: usize,
-    (arguments, distinct): (&[ScalarExpr], &[usize]),
+    keyed: KeyedRows<'s>,
+    (key_arity, arguments): (usize, usize),
+    sets: &[Vec<usize>],
     footprint: &Footprint,
     name: &str,
 ) -> Rows<'s> {
-    let sets = sets_of(arguments, distinct);
     let logic = DistinctValues {
         key_arity,
-        arguments: arguments.len(),
-        sets: sets.clone(),
+        arguments,
+        sets: sets.to_vec(),
         packer: RowPacker::new(),
     };
-    let (mut key, mut member) = (RowPacker::new(), RowPacker::new());
-    let (mut sorted, mut recent) = (vec![], RecentUpdates::default());
-    let (keyed, _) = row_by_row(
-        rows,
-        &format!("{name} (distinct keys)"),
-        move |(row, time, diff), out| {
-            let (group, arguments) = split_row(row.as_ref(), key_arity);
-            for (number, set) in (0..).zip(&sets) {
-                let has_value = |(bit, at): (usize, &usize)| {
-                    i32::from(!arguments[*at].starts_with_null()) << bit
-                };
-                let bits: i32 = set.iter().enumerate().map(has_value).sum();
-                let Some(first) = set.get(bits.trailing_zeros() as usize) else {
-                    continue;
-                };
-                let (value, datum) = (arguments[*first], arguments[*first].column(0));
-                key.clear();
-                member.clear();
-                key.extend_row(group);
-                key.push(Datum::Int32(number));
-                if sort_key::is_decodable(datum) {
-                    key.push_packed(value);
-                    member.push(Datum::Null);
-                } else {
-                    sorted.clear();
-                    sort_key::push(datum, &mut sorted);
-                    key.push(Datum::Bytes(&sorted));
-                    member.push_packed(value);
-                }
-                member.push(Datum::Int32(bits));
-                recent.push(
-                    (key.as_row_ref(), member.as_row_ref()),
-                    time,
-                    diff,
-                    &mut out.oks,
-                );
-            }
-            row.byte_len()
-        },
-    );
-    maintain(keyed, logic, footprint, &format!("{name} (distinct)")).0
+    maintain(keyed, logic, footprint, name).0
 }
 
-fn sets_of(arguments: &[ScalarExpr], distinct: &[usize]) -> Vec<Vec<usize>> {
+/// Turns rows of key and arguments into updates of the trace.
+#[derive(Default)]
+pub struct DistinctKeys {
+    key_arity: usize,
+    sets: Vec<Vec<usize>>,
+    key: RowPacker,
+    member: RowPacker,
+    sorted: Vec<u8>,
+    recent: RecentUpdates,
+}
+
+impl DistinctKeys {
+    pub fn new(key_arity: usize, sets: &[Vec<usize>]) -> DistinctKeys {
+        DistinctKeys {
+            key_arity,
+            sets: sets.to_vec(),
+            ..DistinctKeys::default()
+        }
+    }
+}
+
+impl Keyer for DistinctKeys {
+    fn add(&mut self, row: &View<'_, '_>, time: T, diff: WideDiff, out: &mut Vec<KeyedUpdate>) {
+        let (key, member) = (&mut self.key, &mut self.member);
+        let argument = |at: &usize| row.value(self.key_arity + at);
+        for (number, set) in (0..).zip(&self.sets) {
+            let has_value = |(bit, at)| i32::from(!argument(at).is_null()) << bit;
+            let bits: i32 = set.iter().enumerate().map(has_value).sum();
+            let Some(value) = set.get(bits.trailing_zeros() as usize).map(argument) else {
+                continue;
+            };
+            key.clear();
+            member.clear();
+            row.pack(0..self.key_arity, key);
+            key.push(Datum::Int32(number));
+            if sort_key::is_decodable(*value) {
+                key.push(*value);
+                member.push(Datum::Null);
+            } else {
+                self.sorted.clear();
+                sort_key::push(*value, &mut self.sorted);
+                key.push(Datum::Bytes(&self.sorted));
+                member.push(*value);
+            }
+            member.push(Datum::Int32(bits));
+            self.recent
+                .push((key.as_row_ref(), member.as_row_ref()), time, diff, out);
+        }
+    }
+}
+
+/// Divides the positions of the `distinct` arguments into sets.
+pub fn sets_of(arguments: &[ScalarExpr], distinct: &[usize]) -> Vec<Vec<usize>> {
     let mut sets: Vec<Vec<usize>> = vec![];
     for at in (0..arguments.len()).filter(|at| distinct.contains(at)) {
         let fits = |set: &[usize]| {
@@ -134,6 +146,22 @@ struct EqualValues {
 /// A value, or NULL if the key has it, and the bits.
 type Member = (Row, i32);
 
+impl EqualValues {
+    /// For each argument, the least value that it has.
+    fn representatives(&self) -> SmallVec<[Member; 1]> {
+        let (mut output, mut taken) = (SmallVec::<[Member; 1]>::new(), 0);
+        for ((value, bits), _) in self.rows.iter().filter(|(_, count)| count.is_present()) {
+            let first_of = bits & !taken;
+            taken |= bits;
+            match output.last_mut() {
+                Some((last, bits)) if last == value => *bits |= first_of,
+                Some(_) | None => output.extend((first_of != 0).then(|| (value.clone(), first_of))),
+            }
+        }
+        output
+    }
+}
+
 impl DistinctValues {
     fn output_row(&mut self, key: &Row, (member, bits): &Member) -> Row {
         let mut key = key.iter();
@@ -172,16 +200,13 @@ impl GroupLogic for DistinctValues {
         }
     }
 
+    fn settle(&mut self, state: &mut EqualValues) -> bool {
+        state.output = state.representatives();
+        true
+    }
+
     fn emit(&mut self, key: &Row, state: &mut EqualValues, time: T, out: &mut Changes) {
-        let (mut output, mut taken) = (SmallVec::<[Member; 1]>::new(), 0);
-        for ((value, bits), _) in state.rows.iter().filter(|(_, count)| count.is_present()) {
-            let first_of = bits & !taken;
-            taken |= bits;
-            match output.last_mut() {
-                Some((last, bits)) if last == value => *bits |= first_of,
-                Some(_) | None => output.extend((first_of != 0).then(|| (value.clone(), first_of))),
-            }
-        }
+        let output = state.representatives();
         if output != state.output {
             for (members, diff) in [(&state.output, -WideDiff::ONE), (&output, WideDiff::ONE)] {
                 out.oks.extend(

@@ -9,16 +9,18 @@
 //! ```
 
 use super::repeats::RecentUpdates;
-use super::{GroupOutput, LastOutput, negative_group, split_row};
+use super::{GroupOutput, LastOutput, negative_group};
 use crate::data::ordered::{self, OrderKey};
 use crate::data::types::*;
 use crate::operator::groups::{GroupLogic, Head, maintain};
+use crate::operator::keying::Keyer;
 use crate::operator::ok_err::{Changes, row_by_row};
+use crate::operator::row_mfp::View;
 use crate::trace::footprint::{Footprint, NegativeCounter};
 use plan::AggregateExpr;
 use plan::agg::AggregateFunc;
 use plan::lir::ReducePlan;
-use repr::{Datum, Row, RowRef, SqlError};
+use repr::{Datum, Row, RowPacker, RowRef, SqlError};
 use smallvec::SmallVec;
 use timely::dataflow::operators::Concat;
 
@@ -32,34 +34,18 @@ pub fn is_extreme(aggregate: &AggregateExpr) -> bool {
     )
 }
 
-/// `rows` have the key and the arguments, of which `positions` names one for each aggregate. `sums` have
-/// the key and the results of the other aggregates.
+/// `keyed` is from [`ExtremeKeys`]. `sums` have the key and the results of the other aggregates.
 pub fn with_extremes<'s>(
-    (rows, positions): (Rows<'s>, &[usize]),
+    mut keyed: KeyedRows<'s>,
     sums: Option<Rows<'s>>,
     plan: &ReducePlan,
     footprint: &Footprint,
     name: &str,
 ) -> (Rows<'s>, Rows<'s>) {
-    let (key_arity, mut sections, mut aggregates) =
-        (plan.group_key.len(), usize::from(sums.is_some()), vec![]);
-    for (aggregate, &argument) in plan.aggregates.iter().zip(positions) {
-        let is_greatest = matches!(aggregate.func, AggregateFunc::Max(_));
-        aggregates.push(is_extreme(aggregate).then_some(Extreme {
-            section: sections,
-            argument,
-            is_greatest,
-        }));
-        sections += usize::from(is_extreme(aggregate));
-    }
-    let mut keyed = key_values(
-        rows,
-        key_arity,
-        aggregates.iter().flatten().copied().collect(),
-        name,
-    );
+    let aggregates = extremes_of(plan);
+    let sections = usize::from(sums.is_some()) + aggregates.iter().flatten().count();
     if let Some(sums) = sums {
-        keyed = keyed.concat(key_sums(sums, key_arity, name));
+        keyed = keyed.concat(key_sums(sums, plan.group_key.len(), name));
     }
     let logic = Extremes {
         aggregates,
@@ -71,33 +57,60 @@ pub fn with_extremes<'s>(
     maintain(keyed, logic, footprint, name)
 }
 
-fn key_values<'s>(
-    rows: Rows<'s>,
+/// One item for each aggregate.
+fn extremes_of(plan: &ReducePlan) -> Vec<Option<Extreme>> {
+    let mut sections = usize::from(!plan.aggregates.iter().all(is_extreme));
+    let extreme_of = |aggregate: &AggregateExpr| {
+        let extreme = Extreme {
+            section: sections,
+            is_greatest: matches!(aggregate.func, AggregateFunc::Max(_)),
+        };
+        sections += usize::from(is_extreme(aggregate));
+        is_extreme(aggregate).then_some(extreme)
+    };
+    plan.aggregates.iter().map(extreme_of).collect()
+}
+
+/// Turns rows of key and arguments into updates of the trace.
+#[derive(Default)]
+pub struct ExtremeKeys {
     key_arity: usize,
-    extremes: Vec<Extreme>,
-    name: &str,
-) -> KeyedRows<'s> {
-    let (mut order, mut recent) = (OrderKey::default(), RecentUpdates::default());
-    let (keyed, _) = row_by_row(
-        rows,
-        &format!("{name} (keys)"),
-        move |(row, time, diff), out| {
-            let (key, arguments) = split_row(row.as_ref(), key_arity);
-            for extreme in &extremes {
-                let value = arguments[extreme.argument];
-                if extreme.section == 0 || !value.starts_with_null() {
-                    recent.push(
-                        (key, extreme.encode(value, &mut order).as_ref()),
-                        time,
-                        diff,
-                        &mut out.oks,
-                    );
-                }
+    /// Each with the column of its argument.
+    extremes: Vec<(Extreme, usize)>,
+    key: RowPacker,
+    payload: RowPacker,
+    order: OrderKey,
+    recent: RecentUpdates,
+}
+
+impl ExtremeKeys {
+    /// `positions` names the argument of each aggregate.
+    pub fn new(plan: &ReducePlan, positions: &[usize]) -> ExtremeKeys {
+        let key_arity = plan.group_key.len();
+        let all = extremes_of(plan).into_iter().zip(positions);
+        ExtremeKeys {
+            key_arity,
+            extremes: all
+                .filter_map(|(extreme, at)| Some((extreme?, key_arity + at)))
+                .collect(),
+            ..ExtremeKeys::default()
+        }
+    }
+}
+
+impl Keyer for ExtremeKeys {
+    fn add(&mut self, row: &View<'_, '_>, time: T, diff: WideDiff, out: &mut Vec<KeyedUpdate>) {
+        self.key.clear();
+        row.pack(0..self.key_arity, &mut self.key);
+        for (extreme, column) in &self.extremes {
+            let datum = row.value(*column);
+            if extreme.section == 0 || !datum.is_null() {
+                let value = extreme.encode(*datum, &mut self.order, &mut self.payload);
+                self.recent
+                    .push((self.key.as_row_ref(), value), time, diff, out);
             }
-            row.byte_len()
-        },
-    );
-    keyed
+        }
+    }
 }
 
 fn key_sums<'s>(sums: Rows<'s>, key_arity: usize, name: &str) -> KeyedRows<'s> {
@@ -109,8 +122,11 @@ fn key_sums<'s>(sums: Rows<'s>, key_arity: usize, name: &str) -> KeyedRows<'s> {
             let mut columns = row.iter();
             let key = columns.take_packed(key_arity).to_row();
             order.begin(0);
-            out.oks
-                .push(((key, order.finish(Some(columns.remainder()))), time, diff));
+            out.oks.push((
+                (key, order.finish(Some(columns.remainder())).to_row()),
+                time,
+                diff,
+            ));
             row.byte_len()
         },
     );
@@ -120,22 +136,30 @@ fn key_sums<'s>(sums: Rows<'s>, key_arity: usize, name: &str) -> KeyedRows<'s> {
 #[derive(Clone, Copy)]
 struct Extreme {
     section: usize,
-    argument: usize,
     is_greatest: bool,
 }
 
 impl Extreme {
     /// The value is the payload only if the order key does not determine it. Of equal values, `min` is the
     /// least by its bytes, and `max` the greatest.
-    fn encode(self, value: RowRef<'_>, order: &mut OrderKey) -> Row {
-        let datum = value.column(0);
+    #[inline]
+    fn encode<'a>(
+        self,
+        datum: Datum<'_>,
+        order: &'a mut OrderKey,
+        payload: &mut RowPacker,
+    ) -> RowRef<'a> {
         order.begin(self.section);
         order.push(datum, self.is_greatest, true);
-        let has_payload = datum.is_null() || !sort_key::is_decodable(datum);
-        if has_payload && self.is_greatest {
-            order.push_inverted(value);
+        if !datum.is_null() && sort_key::is_decodable(datum) {
+            return order.finish(None);
         }
-        order.finish(has_payload.then_some(value))
+        payload.clear();
+        payload.push(datum);
+        if self.is_greatest {
+            order.push_inverted(payload.as_row_ref());
+        }
+        order.finish(Some(payload.as_row_ref()))
     }
 }
 
@@ -155,6 +179,12 @@ struct Group {
 }
 
 impl Extremes {
+    fn result(&mut self, state: &Group) -> LastOutput {
+        self.finish(&state.heads)
+            .transpose()
+            .map_or(LastOutput::Nothing, Into::into)
+    }
+
     /// `None` if the group does not exist.
     fn finish(&mut self, heads: &[Head]) -> Result<Option<Row>, SqlError> {
         let first = |section: usize| match heads.get(section).and_then(|head| head.iter().next()) {
@@ -207,11 +237,13 @@ impl GroupLogic for Extremes {
         1
     }
 
+    fn settle(&mut self, state: &mut Group) -> bool {
+        state.last_output = self.result(state);
+        true
+    }
+
     fn emit(&mut self, key: &Row, state: &mut Group, time: T, out: &mut Changes) {
-        let now = self
-            .finish(&state.heads)
-            .transpose()
-            .map_or(LastOutput::Nothing, Into::into);
+        let now = self.result(state);
         self.output
             .change(key, &mut state.last_output, now, time, out);
     }

@@ -2,18 +2,20 @@
 
 use crate::data::types::{KeyedUpdate, T, WideDiff};
 use crate::operator::accum::{AccumPlan, CounterPacker, Sparse};
+use crate::operator::keying::Keyer;
 use crate::operator::row_mfp::View;
 use crate::trace::footprint::Footprint;
 use hashbrown::HashTable;
-use repr::{Row, RowPacker};
+use repr::{Datum, Row, RowPacker};
 use std::cell::Cell;
 use std::rc::Rc;
 
 /// Sums per key at one time. If most rows have distinct keys, it passes them on without summing.
 pub struct LocalSums {
     plan: AccumPlan,
-    /// Number of key columns; the arguments follow.
     key_arity: usize,
+    /// For each argument of the plan, its column. `None` stands for NULL.
+    columns: Vec<Option<usize>>,
     time: T,
     rows: usize,
     keys: Vec<Row>,
@@ -38,8 +40,9 @@ const BYPASS_ROWS: usize = 1 << 16;
 const LOCAL_GROUPS_MAX: usize = 1 << 12;
 
 impl LocalSums {
-    pub fn new(plan: AccumPlan, key_arity: usize) -> Self {
+    pub fn new(plan: AccumPlan, key_arity: usize, columns: Vec<Option<usize>>) -> Self {
         LocalSums {
+            columns,
             key_arity,
             scratch: vec![0; plan.slots()],
             plan,
@@ -56,14 +59,34 @@ impl LocalSums {
         }
     }
 
-    /// Adds a row of key and arguments.
-    #[inline]
-    pub fn add(&mut self, row: &View<'_, '_>, time: T, diff: WideDiff, out: &mut Vec<KeyedUpdate>) {
+    /// The index of the row's group, which is added if it is new.
+    fn group_by_packed_key(&mut self, row: &View<'_, '_>, short: Option<Fingerprint>) -> usize {
+        row.pack(0..self.key_arity, &mut self.packer);
+        let key = self.packer.as_row_ref();
+        let print = short.unwrap_or_else(|| Fingerprint::Long(key.hash64()));
+        let is_same = |(of, group): &(Fingerprint, u32)| {
+            *of == print && self.keys[*group as usize].as_ref() == key
+        };
+        if let Some((_, group)) = self.table.find(print.hash(), is_same) {
+            self.packer.clear();
+            return *group as usize;
+        }
+        let group = self.keys.len();
+        self.keys.push(self.packer.finish_row());
+        self.slots.resize(self.slots.len() + self.plan.slots(), 0);
+        self.sparse.push(Sparse::default());
+        (self.table).insert_unique(print.hash(), (print, group as u32), |(of, _)| of.hash());
+        group
+    }
+}
+
+impl Keyer for LocalSums {
+    fn add(&mut self, row: &View<'_, '_>, time: T, diff: WideDiff, out: &mut Vec<KeyedUpdate>) {
         if self.bypass > 0 {
             row.pack(0..self.key_arity, &mut self.packer);
             self.bypass -= 1;
             self.scratch.fill(0);
-            let args = |i| row.value(self.key_arity + i);
+            let args = |i: usize| self.columns[i].map_or(&Datum::Null, |column| row.value(column));
             let mut sparse = Sparse::default();
             (self.plan).accumulate(args, diff, &mut self.scratch, &mut sparse);
             let key = self.packer.finish_row();
@@ -86,32 +109,11 @@ impl LocalSums {
         };
         let width = self.plan.slots();
         let slots = &mut self.slots[group * width..(group + 1) * width];
-        let args = |i| row.value(self.key_arity + i);
+        let args = |i: usize| self.columns[i].map_or(&Datum::Null, |column| row.value(column));
         (self.plan).accumulate(args, diff, slots, &mut self.sparse[group]);
     }
 
-    /// The index of the row's group, which is added if it is new.
-    fn group_by_packed_key(&mut self, row: &View<'_, '_>, short: Option<Fingerprint>) -> usize {
-        row.pack(0..self.key_arity, &mut self.packer);
-        let key = self.packer.as_row_ref();
-        let print = short.unwrap_or_else(|| Fingerprint::Long(key.hash64()));
-        let is_same = |(of, group): &(Fingerprint, u32)| {
-            *of == print && self.keys[*group as usize].as_ref() == key
-        };
-        if let Some((_, group)) = self.table.find(print.hash(), is_same) {
-            self.packer.clear();
-            return *group as usize;
-        }
-        let group = self.keys.len();
-        self.keys.push(self.packer.finish_row());
-        self.slots.resize(self.slots.len() + self.plan.slots(), 0);
-        self.sparse.push(Sparse::default());
-        (self.table).insert_unique(print.hash(), (print, group as u32), |(of, _)| of.hash());
-        group
-    }
-
-    /// Emits the sums and clears them.
-    pub fn flush(&mut self, out: &mut Vec<KeyedUpdate>) {
+    fn flush(&mut self, out: &mut Vec<KeyedUpdate>) {
         if self.rows >= SAMPLE_ROWS_MIN && self.keys.len() > self.rows / 2 {
             self.bypass = BYPASS_ROWS;
         }

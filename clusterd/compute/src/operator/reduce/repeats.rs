@@ -9,7 +9,14 @@ const UPDATES_MIN: usize = 16;
 
 /// A direct-mapped cache of positions in the message. Each hit is compared, so it is never cleared.
 #[derive(Default)]
-pub struct RecentUpdates(Vec<u16>);
+pub struct RecentUpdates(Vec<Slot>);
+
+#[derive(Clone, Copy, Default)]
+struct Slot {
+    /// Further bits of the hash, which spare most misses the comparison.
+    tag: u16,
+    position: u16,
+}
 
 impl RecentUpdates {
     #[inline]
@@ -21,15 +28,23 @@ impl RecentUpdates {
         out: &mut Vec<KeyedUpdate>,
     ) {
         if out.len() >= UPDATES_MIN {
-            self.0.resize(CONTAINER_LEN, 0);
-            let position = &mut self.0[(key.hash64() ^ value.hash64()) as usize % CONTAINER_LEN];
-            if let Some(((other_key, other), at, sum)) = out.get_mut(usize::from(*position))
+            self.0.resize(CONTAINER_LEN, Slot::default());
+            let hash = key.hash64() ^ value.hash64();
+            let (slot, tag) = (
+                &mut self.0[hash as usize % CONTAINER_LEN],
+                (hash >> 48) as u16,
+            );
+            if slot.tag == tag
+                && let Some(((other_key, other), at, sum)) = out.get_mut(usize::from(slot.position))
                 && (other.as_ref(), other_key.as_ref(), *at) == (value, key, time)
             {
                 *sum += diff;
                 return;
             }
-            *position = out.len() as u16;
+            *slot = Slot {
+                tag,
+                position: out.len() as u16,
+            };
         }
         out.push(((key.to_row(), value.to_row()), time, diff));
     }

@@ -21,51 +21,15 @@ use super::{GroupOutput, LastOutput, compose, negative_group};
 use crate::data::types::*;
 use crate::operator::accum::{Accum, AccumPlan};
 use crate::operator::groups::{GroupLogic, maintain};
-use crate::operator::ok_err::{Changes, row_by_row};
-use crate::operator::row_mfp::RowMfp;
+use crate::operator::ok_err::Changes;
 use crate::trace::footprint::{Footprint, NegativeCounter};
 use plan::agg::{AggregateFunc, ReductionKind, Statistic};
 use plan::lir::ReducePlan;
 use plan::{AggregateExpr, Mfp, ScalarExpr, guarded};
 use repr::{Datum, Row, RowArena, RowPacker, RowRef, SqlError, SqlType};
 
-pub fn reduce<'s>(
-    rows: Rows<'s>,
-    input: &Mfp,
-    plan: &ReducePlan,
-    footprint: &Footprint,
-    name: &str,
-) -> (Rows<'s>, Vec<Rows<'s>>) {
-    let key_arity = plan.group_key.len();
-    let mut evaluate = RowMfp::new(&key_and_arguments(input, plan), &[input.input_arity]);
-    let mut packer = RowPacker::new();
-    let name_of_keys = format!("{name} (keys)");
-    let (keyed, row_errs) = row_by_row(rows, &name_of_keys, move |(row, time, diff), out| {
-        let shown = evaluate.view(&[row.as_ref()], |row| {
-            row.pack(0..key_arity, &mut packer);
-            let key = packer.finish_row();
-            row.pack(key_arity..row.arity(), &mut packer);
-            (key, packer.finish_row())
-        });
-        match shown {
-            Ok(Some(keyed)) => {
-                let bytes = keyed.0.byte_len() + keyed.1.byte_len();
-                out.oks.push((keyed, time, diff));
-                bytes
-            }
-            Ok(None) => 0,
-            Err(error) => {
-                out.push_err(&error, time, diff);
-                0
-            }
-        }
-    });
-    let (oks, errs) = reduce_keyed(keyed, plan, footprint, name);
-    (oks, vec![row_errs, errs])
-}
-
 /// Groups the output of [`key_and_arguments`].
-pub fn reduce_keyed<'s>(
+pub fn reduce<'s>(
     mut keyed: KeyedRows<'s>,
     plan: &ReducePlan,
     footprint: &Footprint,

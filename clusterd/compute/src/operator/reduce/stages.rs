@@ -1,4 +1,4 @@
-//! A reduction with `min`, `max` or DISTINCT, as stages of which none loads a whole group.
+//! Sums, DISTINCT, `min` and `max`, as stages of which none loads a whole group.
 //!
 //! ```text
 //! rows --+--> distinct values --+
@@ -9,15 +9,18 @@
 //! Stages without aggregates are left out. The sums get rows of two kinds, in each of which the arguments
 //! of the other kind are NULL, and so are ignored.
 
-use super::distinct::distinct_values;
-use super::extremes::{EXTREMES_MAX, is_extreme, with_extremes};
+use super::distinct::{DistinctKeys, distinct_values, sets_of};
+use super::extremes::{EXTREMES_MAX, ExtremeKeys, is_extreme, with_extremes};
+use super::local_sums::LocalSums;
 use super::sets::keeps_all_values;
-use super::{adds_up, compose, local, sum_locally, total};
+use super::{compose, total};
 use crate::data::types::*;
+use crate::operator::accum::AccumPlan;
+use crate::operator::keying::{Keyer, Keying, key_rows};
+use crate::operator::row_mfp::RowMfp;
 use crate::trace::footprint::Footprint;
 use plan::lir::ReducePlan;
 use plan::{AggregateExpr, Mfp, ScalarExpr};
-use repr::SqlType;
 use timely::dataflow::operators::Concat;
 
 pub struct Stages<'a> {
@@ -26,14 +29,15 @@ pub struct Stages<'a> {
     arguments: Vec<ScalarExpr>,
     /// For each aggregate, the position of its argument.
     positions: Vec<usize>,
+    /// The positions of the arguments that are summed with DISTINCT, in sets (see `distinct`).
+    sets: Vec<Vec<usize>>,
 }
 
 impl<'a> Stages<'a> {
-    /// `None` if sums alone compute the plan, or if it loads whole groups anyway.
+    /// `None` if the plan loads whole groups anyway.
     pub fn of(plan: &'a ReducePlan) -> Option<Stages<'a>> {
         let extremes = plan.aggregates.iter().filter(|of| is_extreme(of)).count();
-        if adds_up(plan) || extremes > EXTREMES_MAX || plan.aggregates.iter().any(keeps_all_values)
-        {
+        if extremes > EXTREMES_MAX || plan.aggregates.iter().any(keeps_all_values) {
             return None;
         }
         let (mut arguments, mut positions) = (vec![], vec![]);
@@ -42,36 +46,71 @@ impl<'a> Stages<'a> {
             positions.push(known.unwrap_or(arguments.len()));
             arguments.extend(known.is_none().then(|| expr.clone()));
         }
+        let distinct: Vec<usize> = plan
+            .aggregates
+            .iter()
+            .zip(&positions)
+            .filter_map(|(of, at)| (of.distinct && !is_extreme(of)).then_some(*at))
+            .collect();
         Some(Stages {
             plan,
+            sets: sets_of(&arguments, &distinct),
             arguments,
             positions,
         })
     }
 
-    /// An MFP that evaluates the key and the arguments over the output of `input`.
-    pub fn evaluation(&self, input: &Mfp) -> Mfp {
-        compose(input, &[&self.plan.group_key[..], &self.arguments].concat())
+    /// Its outputs are for the sums, the distinct values and the extremes, as far as the plan has them.
+    pub fn keying(&self, input: &Mfp) -> Keying {
+        let keys = self.plan.group_key.len();
+        let mut keyers: Vec<Box<dyn Keyer>> = vec![];
+        if self.has_sums() {
+            keyers.push(self.local_sums(false));
+        }
+        if !self.sets.is_empty() {
+            keyers.push(Box::new(DistinctKeys::new(keys, &self.sets)));
+        }
+        if self.has_extremes() {
+            keyers.push(Box::new(ExtremeKeys::new(self.plan, &self.positions)));
+        }
+        let mfp = compose(input, &[&self.plan.group_key[..], &self.arguments].concat());
+        Keying::new(
+            RowMfp::with_values(&mfp, &[input.input_arity], keys),
+            keyers,
+        )
     }
 
-    /// Groups the output of [`Stages::evaluation`].
+    /// Groups the outputs of [`Stages::keying`].
     pub fn render<'s>(
         &self,
-        rows: Rows<'s>,
+        mut keyed: Vec<KeyedRows<'s>>,
         footprint: &Footprint,
         name: &str,
     ) -> (Rows<'s>, Vec<Rows<'s>>) {
-        let (plan, summed) = (self.plan, self.summed().count());
-        if summed == plan.aggregates.len() {
-            let (oks, errs) = self.sums(rows, plan.mfp.clone(), footprint, name);
+        let Some(values) = keyed.pop_if(|_| self.has_extremes()) else {
+            let (oks, errs) = self.sums(keyed, self.plan.mfp.clone(), footprint, name);
             return (oks, vec![errs]);
-        }
-        let results = Mfp::identity(plan.group_key.len() + summed);
-        let sums = (summed > 0)
-            .then(|| self.sums(rows.clone(), results, footprint, &format!("{name} (sums)")));
+        };
+        let sums = self
+            .has_sums()
+            .then(|| self.sums(keyed, self.all_sums(), footprint, &format!("{name} (sums)")));
         let (sums, sum_errs) = sums.unzip();
-        let (oks, errs) = with_extremes((rows, &self.positions), sums, plan, footprint, name);
+        let (oks, errs) = with_extremes(values, sums, self.plan, footprint, name);
         (oks, sum_errs.into_iter().chain([errs]).collect())
+    }
+
+    fn has_extremes(&self) -> bool {
+        self.plan.aggregates.iter().any(is_extreme)
+    }
+
+    /// Without any aggregate, the sums count the rows.
+    fn has_sums(&self) -> bool {
+        self.summed().next().is_some() || !self.has_extremes()
+    }
+
+    /// Keeps the key and the results of the sums.
+    fn all_sums(&self) -> Mfp {
+        Mfp::identity(self.plan.group_key.len() + self.summed().count())
     }
 
     /// The accumulable aggregates, with the positions of their arguments.
@@ -86,42 +125,35 @@ impl<'a> Stages<'a> {
 
     fn sums<'s>(
         &self,
-        rows: Rows<'s>,
+        mut keyed: Vec<KeyedRows<'s>>,
         mfp: Mfp,
         footprint: &Footprint,
         name: &str,
     ) -> (Rows<'s>, Rows<'s>) {
-        let distinct: Vec<usize> = self
-            .summed()
-            .filter_map(|(of, at)| of.distinct.then_some(at))
-            .collect();
-        let plan = self.plan_of_sums(!distinct.is_empty(), mfp);
-        // Columns and literals have no errors.
-        let sum = |rows, are_distinct| {
-            let (evaluate, sums) = local(&self.widening(are_distinct), &plan);
-            sum_locally(rows, evaluate, sums, name).0
-        };
-        let mut summed = sum(rows.clone(), false);
-        if !distinct.is_empty() {
-            let values = distinct_values(
-                rows,
-                plan.group_key.len(),
-                (&self.arguments, &distinct),
-                footprint,
-                name,
+        let mut summed = keyed.remove(0);
+        if let Some(values) = keyed.pop() {
+            let (keys, width) = (self.plan.group_key.len(), self.arguments.len());
+            let name = format!("{name} (distinct)");
+            let values = distinct_values(values, (keys, width), &self.sets, footprint, &name);
+            let columns = RowMfp::with_values(&Mfp::identity(keys + width), &[keys + width], keys);
+            // Columns have no errors.
+            let (mut keyed, _) = key_rows(
+                values,
+                Keying::new(columns, vec![self.local_sums(true)]),
+                &name,
             );
-            summed = summed.concat(sum(values, true));
+            summed = summed.concat(keyed.remove(0));
         }
-        total(summed, &plan, footprint, name)
+        total(summed, &self.plan_of_sums(mfp), footprint, name)
     }
 
     /// The input has the key and then the arguments twice: for aggregates without DISTINCT, and with it.
-    fn plan_of_sums(&self, has_distinct: bool, mfp: Mfp) -> ReducePlan {
+    fn plan_of_sums(&self, mfp: Mfp) -> ReducePlan {
         let (keys, width) = (self.plan.group_key.len(), self.arguments.len());
         let aggregates = self.summed().map(|(aggregate, at)| AggregateExpr {
             func: aggregate.func.clone(),
             // A literal needs no counter of NULLs, but would count the distinct values as rows.
-            expr: if !has_distinct && aggregate.expr.as_literal().is_some() {
+            expr: if self.sets.is_empty() && aggregate.expr.as_literal().is_some() {
                 aggregate.expr.clone()
             } else {
                 ScalarExpr::Column(keys + usize::from(aggregate.distinct) * width + at)
@@ -136,18 +168,19 @@ impl<'a> Stages<'a> {
         }
     }
 
-    /// Turns rows of one kind into the input of the sums.
-    fn widening(&self, are_distinct: bool) -> Mfp {
-        let keys = self.plan.group_key.len();
-        let null = keys + self.arguments.len();
-        let half = |is_own| (keys..null).map(move |column| if is_own { column } else { null });
-        Mfp {
-            expressions: vec![ScalarExpr::null(SqlType::Bool)],
-            projection: (0..keys)
-                .chain(half(!are_distinct))
-                .chain(half(are_distinct))
-                .collect(),
-            ..Mfp::identity(null)
-        }
+    /// Sums the rows of one kind, which have the key and the arguments.
+    fn local_sums(&self, are_distinct: bool) -> Box<dyn Keyer> {
+        let (keys, plan) = (
+            self.plan.group_key.len(),
+            self.plan_of_sums(self.all_sums()),
+        );
+        let accum = AccumPlan::new(&plan.aggregates);
+        let column_of = |argument: &ScalarExpr| {
+            let mut aggregates = plan.aggregates.iter().zip(self.summed());
+            let (_, (original, at)) = aggregates.find(|(of, _)| of.expr == *argument)?;
+            (original.distinct == are_distinct).then_some(keys + at)
+        };
+        let columns = accum.args().map(column_of).collect();
+        Box::new(LocalSums::new(accum, keys, columns))
     }
 }
