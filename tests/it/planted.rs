@@ -171,6 +171,14 @@ fn planted_bugs_of_checkpoints_are_caught() {
             "h116",
             "maintenance::on_disk::replicas::all_processes_resume_when_one_has_failed",
         ),
+        (
+            "h118",
+            "maintenance::on_disk::replicas::a_replica_that_was_off_for_longer_than_its_history_is_rebuilt",
+        ),
+        (
+            "h119",
+            "maintenance::on_disk::replicas::a_replica_that_was_off_for_longer_than_its_history_is_rebuilt",
+        ),
     ]);
 }
 

@@ -256,7 +256,14 @@ impl ReplicaHandle {
 
     fn changes(&self, dataflow: &plan::Dataflow, after: T) -> Result<Snapshots, FeedError> {
         let after = after - u64::from(fault_injection::is("h108"));
-        self.open_tables(dataflow, |shard| self.inner.feed.changes(shard, after))
+        self.open_tables(dataflow, |shard| {
+            match self.inner.feed.changes(shard, after) {
+                Err(FeedError::Forgotten { since, .. }) if fault_injection::is("h118") => {
+                    self.inner.feed.changes(shard, since)
+                }
+                changes => changes,
+            }
+        })
     }
 
     fn snapshots(&self, dataflow: &plan::Dataflow) -> Result<Snapshots, SqlError> {

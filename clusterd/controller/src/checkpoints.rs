@@ -48,5 +48,5 @@ fn is_worth_keeping(state: &State, shard: ShardId, after: Timestamp) -> bool {
         .map(|segment| segment.bytes())
         .sum();
     let history_bytes = bytes.saturating_sub(shard.stored_bytes());
-    history_bytes <= shard.stored_bytes().max(HISTORY_BYTES_MIN)
+    history_bytes <= shard.stored_bytes().max(HISTORY_BYTES_MIN) || fault_injection::is("h119")
 }

@@ -325,6 +325,8 @@ pub const BUGS: &[(&str, &str)] = &[
     ),
     ("h116", "a leader forgets the holds of checkpoints"),
     ("h117", "the checkpoint of another plan is used"),
+    ("h118", "a dataflow resumes although its history has a gap"),
+    ("h119", "the hold of a dead replica's checkpoint never ends"),
 ];
 
 /// The active bug. Always none in release builds.

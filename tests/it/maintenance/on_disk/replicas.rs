@@ -216,3 +216,33 @@ fn a_damaged_copy_is_not_used_and_leaves_no_file() {
         until("no file is left", async || files_on(1).is_empty()).await;
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_replica_that_was_off_for_longer_than_its_history_is_rebuilt() {
+    run(async {
+        let (mut mesh, sql, _dir) = with_cluster("processes 2, placement (#1, #2)", on_disk).await;
+        create_views(&sql).await;
+        await_all(&sql, 8, HAS_CHECKPOINT).await;
+        mesh.node_mut(VICTIM).kill9();
+        // Each update adds at least 4 MB to the history.
+        let note = "alter table events add column note text;
+            update events set note = (select string_agg(md5(g::text), '') from generate_series(1, 2500) g) where id <= 50";
+        let other = mesh.sql(0).await.unwrap();
+        all(&other, &[note]).await;
+        let written = column(&other, "select mz_now()").await;
+        all(&other, &["update events set amount = amount + 1"; 22]).await;
+        let is_forgotten = format!(
+            "select read_frontier > {written} from mz_frontiers join mz_objects on id = object_id where name = 'events'"
+        );
+        soon(&other, &is_forgotten, "t").await;
+        mesh.spawn(VICTIM).unwrap();
+        assert_right(&sql).await;
+        await_all(
+            &sql,
+            8,
+            "not resumed and rebuild_reason ~ 'no longer kept|not available|has not resumed'",
+        )
+        .await;
+    });
+}

@@ -128,7 +128,7 @@ impl CheckpointStore {
         let checkpoint =
             Checkpoint::open(&self.parts(), &manifest.description, &manifest.runs, build)
                 .map_err(|error| damaged(&error.message))?;
-        if self.has_lost_history(&checkpoint) {
+        if self.has_lost_history(&checkpoint) && !fault_injection::is("h118") {
             return Err("the changes since the checkpoint are no longer kept".to_owned());
         }
         Ok(checkpoint)
