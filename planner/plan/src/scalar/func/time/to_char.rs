@@ -59,6 +59,20 @@ fn format<'a>(parts: Parts, template: &str, arena: &'a RowArena) -> EvalResult<'
     Ok(Datum::String(arena.push_string(text)))
 }
 
+/// The width is that of the digits; a sign comes before them. `write!` takes several times as long.
+fn push_number(value: i64, width: usize, out: &mut String) {
+    let mut digits = [b'0'; 20];
+    let (mut rest, mut start) = (value.unsigned_abs(), digits.len());
+    while rest > 0 {
+        start -= 1;
+        digits[start] += (rest % 10) as u8;
+        rest /= 10;
+    }
+    out.extend((value < 0).then_some('-'));
+    let padded = &digits[start.min(digits.len() - width.max(1))..];
+    out.extend(padded.iter().copied().map(char::from));
+}
+
 /// `+05:30`, without minutes if there are none.
 fn offset_text(seconds: i32) -> String {
     let (sign, seconds) = if seconds < 0 {
@@ -82,7 +96,6 @@ struct Parts {
     minute: i64,
     second: i64,
     micros: i64,
-    day_of_year: i64,
     /// `None` for a value without a date.
     date: Option<repr::Date>,
     /// Offset in seconds and abbreviation.
@@ -100,7 +113,6 @@ impl Parts {
             minute: time.minute.into(),
             second: time.second.into(),
             micros: time.micros.into(),
-            day_of_year: t.date().day_of_year().into(),
             date: Some(t.date()),
             zone: None,
         }
@@ -115,10 +127,17 @@ impl Parts {
             minute: i.micros / USECS_PER_MINUTE % 60,
             second: i.micros / USECS_PER_SEC % 60,
             micros: i.micros % USECS_PER_SEC,
-            day_of_year: i64::from(i.months) * 30 + i64::from(i.days),
             date: None,
             zone: None,
         }
+    }
+
+    /// The months of an interval count as 30 days.
+    fn day_of_year(&self) -> i64 {
+        self.date
+            .map_or((self.year * 12 + self.month) * 30 + self.day, |date| {
+                date.day_of_year().into()
+            })
     }
 
     fn write(&self, template: &Template) -> Result<String, SqlError> {
@@ -146,13 +165,7 @@ impl Parts {
     fn field(&self, field: Field, compact: bool, out: &mut String) -> Result<(), SqlError> {
         let date = || self.date.ok_or_else(no_calendar);
         let number = |value: i64, width: usize, out: &mut String| {
-            // The width is that of the digits; a sign comes before them.
-            let width = if compact {
-                0
-            } else {
-                width + usize::from(value < 0)
-            };
-            write!(out, "{value:0width$}").expect("strings take all text");
+            push_number(value, if compact { 0 } else { width }, out)
         };
         match field {
             Field::Meridiem(case, dots) => {
@@ -198,7 +211,7 @@ impl Parts {
             Field::DayAbbreviation(case) => {
                 out.push_str(&cased(&DAYS[usize::from(date()?.day_of_week())][..3], case))
             }
-            Field::DayOfYear => number(self.day_of_year, 3, out),
+            Field::DayOfYear => number(self.day_of_year(), 3, out),
             // The sign counts towards the width of the day, unlike elsewhere.
             Field::Day => number(self.day, if self.day < 0 { 1 } else { 2 }, out),
             Field::DayOfWeek => number(i64::from(date()?.day_of_week()) + 1, 0, out),
@@ -278,7 +291,7 @@ impl Parts {
                 }
             }
             Field::Microsecond => self.field(Field::Fraction(6), compact, out)?,
-            Field::WeekOfYear => number((self.day_of_year - 1) / 7 + 1, 2, out),
+            Field::WeekOfYear => number((self.day_of_year() - 1) / 7 + 1, 2, out),
             Field::WeekOfMonth => number((self.day - 1) / 7 + 1, 0, out),
             Field::Year(digits) => self.year_digits(self.year, digits, compact, out),
             Field::YearWithComma => {
