@@ -1,8 +1,8 @@
 //! The oldest batches of a trace, which are on disk or on their way there.
 //!
 //! Other threads write, merge and load them. Until such a job is done, readers get its inputs. A batch
-//! is merged with all newer ones when these together have become as large, or when much of the trace
-//! would cancel out.
+//! is merged with all newer ones when these together have become several times as large, or when much of
+//! the trace would cancel out.
 
 use crate::data::types::T;
 use crate::pace;
@@ -14,6 +14,9 @@ use timely::progress::Antichain;
 
 /// All batches are merged when this fraction of their updates can cancel others.
 const CANCELLING_PART: usize = 5;
+/// A batch is merged when the newer ones have this many times its updates. A greater factor writes less,
+/// and leaves more batches to search, though their filters spare most reads.
+const NEWER_FACTOR: usize = 3;
 
 pub struct DiskLayers {
     /// Ordered from oldest to newest.
@@ -111,7 +114,7 @@ impl DiskLayers {
         let (mut newer_updates, mut first) = (None, None);
         for at in (busy.map_or(0, |busy| busy + 1)..self.layers.len()).rev() {
             let updates = self.layers[at].batches[0].len();
-            if Some(updates) <= newer_updates {
+            if Some(updates * NEWER_FACTOR) <= newer_updates {
                 first = Some(at);
             }
             *newer_updates.get_or_insert(0) += updates;
@@ -180,7 +183,7 @@ impl DiskLayers {
     }
 }
 
-/// An upper bound of the pairs of opposite updates of which one is among the newer batches. Either sign
+/// An estimate of the pairs of opposite updates of which one is among the newer batches. Either sign
 /// may come first: a temporal filter keeps retractions, which insertions cancel.
 fn cancelling_pairs<'a, 'b>(
     older: impl Iterator<Item = &'a TraceBatch>,
@@ -194,7 +197,10 @@ fn cancelling_pairs<'a, 'b>(
     };
     let (old_positive, old_negative) = older.fold((0, 0), by_sign);
     let (positive, negative) = newer.fold((0, 0), by_sign);
-    negative.min(old_positive + positive) + positive.min(old_negative)
+    usize::max(
+        negative.min(old_positive + positive),
+        positive.min(old_negative),
+    )
 }
 
 /// Whether compaction to `since` gives all updates of the batch the same time.
