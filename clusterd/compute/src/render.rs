@@ -792,7 +792,7 @@ fn after(first: &Mfp, second: &Mfp) -> Mfp {
 }
 
 /// Applies an MFP to rows.
-pub fn map_rows<'s>(rows: Rows<'s>, mfp: &Mfp, name: &str) -> (Rows<'s>, Rows<'s>) {
+fn map_rows<'s>(rows: Rows<'s>, mfp: &Mfp, name: &str) -> (Rows<'s>, Rows<'s>) {
     let mut mfp = RowMfp::new(&shared(mfp), &[mfp.input_arity]);
     row_by_row(rows, name, move |(row, time, diff), out: &mut Changes| {
         let before = out.oks.len();

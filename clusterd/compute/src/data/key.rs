@@ -14,7 +14,7 @@
 
 use crate::data::rows::Item;
 use compact_bytes::CompactBytes;
-use repr::{Row, RowPacker, RowRef};
+use repr::{Datum, Row, RowPacker, RowRef};
 use std::cmp::Ordering;
 
 /// The last byte of a key whose packed columns have this many bytes or more. Their length is in the
@@ -38,7 +38,8 @@ impl<'a> KeyRef<'a> {
     pub fn encode(columns: RowRef<'_>, out: &'a mut Vec<u8>) -> KeyRef<'a> {
         let start = out.len();
         let mut is_decodable = true;
-        for datum in columns.iter() {
+        let (mut datums, mut datum) = (columns.iter(), Datum::Null);
+        while datums.next_into(&mut datum) {
             is_decodable &= sort_key::is_decodable(datum);
             sort_key::push(datum, out);
         }
@@ -163,7 +164,7 @@ impl Eq for Key {}
 #[cfg(test)]
 mod tests {
     use super::*;
-    use repr::{Datum, Numeric};
+    use repr::Numeric;
 
     #[test]
     fn keys_keep_their_identity_and_sort_in_sql_order() {

@@ -92,7 +92,7 @@ pub fn section_start(section: usize) -> Row {
 #[inline]
 pub fn payload(row: RowRef<'_>) -> RowRef<'_> {
     let mut columns = row.iter();
-    while !columns.take_packed(1).starts_with_null() {}
+    while !columns.is_done() && !columns.take_packed(1).starts_with_null() {}
     columns.remainder()
 }
 

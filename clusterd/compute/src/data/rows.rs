@@ -223,15 +223,33 @@ impl<'a> PrefixedBytes<'a> {
 
     #[inline(always)]
     pub fn compare(self, other: PrefixedBytes<'_>) -> Ordering {
-        self.prefix.cmp(&other.prefix).then_with(|| {
-            let (len, other_len) = (self.bytes.len(), other.bytes.len());
-            if len.min(other_len) <= 8 {
-                len.cmp(&other_len)
-            } else {
-                self.bytes.cmp(other.bytes)
-            }
-        })
+        let (len, other_len) = (self.bytes.len(), other.bytes.len());
+        if self.prefix != other.prefix {
+            self.prefix.cmp(&other.prefix)
+        } else if len.min(other_len) <= 8 {
+            len.cmp(&other_len)
+        } else {
+            compare_after_prefix(self.bytes, other.bytes)
+        }
     }
+}
+
+/// Compares strings whose first eight bytes are equal. Short ones are not worth a call of `memcmp`.
+#[inline(always)]
+fn compare_after_prefix(a: &[u8], b: &[u8]) -> Ordering {
+    let common = a.len().min(b.len());
+    if common > 24 {
+        return a.cmp(b);
+    }
+    // The two words may overlap with each other, and with the prefix.
+    let word = |bytes: &[u8]| u64::from_be_bytes(*bytes.last_chunk().expect("a prefix has a word"));
+    for end in [common.min(16), common] {
+        let (a, b) = (word(&a[..end]), word(&b[..end]));
+        if a != b {
+            return a.cmp(&b);
+        }
+    }
+    a.len().cmp(&b.len())
 }
 
 /// As that of slices, for a range of indexes.
@@ -296,7 +314,7 @@ impl<I: Item> Container<I> {
                 high = low + step - 1;
                 break;
             }
-            (low, step) = (low + step, 2 * step);
+            (low, step) = (low + step, if step < 4 { 2 * step } else { 8 * step });
         }
         self.search(low..high, row)
     }
@@ -423,7 +441,12 @@ mod tests {
     #[test]
     fn a_row_is_sought_where_it_belongs() {
         let texts = ["", "\0", "a", "abcdef", "abcdefg", "abcdefgh", "abcdefgi"];
-        let firsts = texts.map(Datum::String).into_iter().chain([Datum::Null]);
+        // They differ in one of the words that are compared without `memcmp`, or after them.
+        let long = [9, 17, 21, 26].map(|at| ["b", "c"].map(|end| "a".repeat(at) + end));
+        let texts = texts
+            .into_iter()
+            .chain(long.as_flattened().iter().map(String::as_str));
+        let firsts = texts.map(Datum::String).chain([Datum::Null]);
         let mut rows = vec![Row::empty()];
         for first in firsts {
             let rest = [first, Datum::Null, Datum::Int64(-1)];

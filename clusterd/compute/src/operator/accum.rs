@@ -315,6 +315,29 @@ impl AccumPlan {
         }
     }
 
+    /// Gives an argument this value in `diff` rows that have been added with NULL there.
+    pub fn replace_null(
+        &self,
+        arg: usize,
+        value: &Datum<'_>,
+        diff: WideDiff,
+        slots: &mut [i128],
+        sparse: &mut Sparse,
+    ) {
+        add(
+            slots,
+            self.args[arg].1.expect("the argument can be NULL"),
+            (-diff).get(),
+        );
+        for term in self
+            .terms
+            .iter()
+            .filter(|term| term.arg == arg && !term.is_count)
+        {
+            self.accumulate_any(term, value, diff.get(), slots, sparse);
+        }
+    }
+
     #[inline(never)]
     fn accumulate_any(
         &self,

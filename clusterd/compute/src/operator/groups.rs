@@ -51,13 +51,13 @@ pub trait GroupLogic: 'static {
     /// Changes the multiplicity of a row.
     fn apply_row(&mut self, state: &mut Self::State, row: RowRef<'_>, diff: WideDiff);
 
-    /// As `apply_row`, for a row whose effect has been emitted before. The next output is discarded.
+    /// As `apply_row`, for a row whose effect has been emitted before. See `settle`.
     fn load_row(&mut self, state: &mut Self::State, row: RowRef<'_>, count: WideDiff) {
         self.apply_row(state, row, count);
     }
 
     /// Takes note of the output of a loaded state without producing it. If the logic returns false, it is
-    /// asked to emit that output instead.
+    /// asked to emit that output, which is discarded.
     fn settle(&mut self, _state: &mut Self::State) -> bool {
         false
     }
@@ -84,7 +84,8 @@ pub trait GroupLogic: 'static {
         &mut []
     }
 
-    /// If states have heads: their number, and the rows for which each new one is made.
+    /// If states have heads: their number, and the rows for which each new one is made. That is one
+    /// at least, because a head gets its spare rows only after the first has been loaded.
     fn new_heads(&self) -> Option<(usize, usize)> {
         None
     }

@@ -21,7 +21,14 @@ use timely::progress::operate::FrontierInterest;
 
 /// Turns evaluated rows into the input of one operator.
 pub trait Keyer {
-    fn add(&mut self, row: &View<'_, '_>, time: T, diff: WideDiff, out: &mut Vec<KeyedUpdate>);
+    /// Returns the bytes that it has packed, by which its work is paced.
+    fn add(
+        &mut self,
+        row: &View<'_, '_>,
+        time: T,
+        diff: WideDiff,
+        out: &mut Vec<KeyedUpdate>,
+    ) -> usize;
 
     /// Emits the updates that `add` has held back.
     fn flush(&mut self, _out: &mut Vec<KeyedUpdate>) {}
@@ -68,11 +75,7 @@ impl Keying {
         let mut bytes = 0;
         let evaluated = self.mfp.view(&[row], |row| {
             for (output, (keyer, out)) in self.keyers.iter_mut().enumerate() {
-                let before = out.len();
-                keyer.add(&row, time, diff, out);
-                for ((key, value), ..) in &out[before..] {
-                    bytes += key.byte_len() + value.byte_len();
-                }
+                bytes += keyer.add(&row, time, diff, out);
                 if out.len() >= CONTAINER_LEN {
                     send(output, out);
                     out.clear();
@@ -105,19 +108,27 @@ struct Split {
 }
 
 impl Keyer for Split {
-    fn add(&mut self, row: &View<'_, '_>, time: T, diff: WideDiff, out: &mut Vec<KeyedUpdate>) {
+    fn add(
+        &mut self,
+        row: &View<'_, '_>,
+        time: T,
+        diff: WideDiff,
+        out: &mut Vec<KeyedUpdate>,
+    ) -> usize {
         if self.skip_null_keys && (0..self.key_arity).any(|column| row.is_null(column)) {
-            return;
+            return 0;
         }
         row.pack(0..self.key_arity, &mut self.packer);
         let key = self.packer.finish_row();
         row.pack(self.key_arity..row.arity(), &mut self.packer);
+        let bytes = key.byte_len() + self.packer.byte_len();
         out.push(((key, self.packer.finish_row()), time, diff));
+        bytes
     }
 }
 
-/// One stream for each keyer, and the errors. Keyers are flushed once per activation, so that they can
-/// combine the rows of several messages.
+/// One stream for each keyer, and the errors. Keyers are flushed only when the activation ends or the time of
+/// the messages changes, so that they can combine the rows of several messages.
 pub fn key_rows<'s>(
     rows: Rows<'s>,
     mut keying: Keying,

@@ -1,7 +1,7 @@
 //! Inputs of a dataflow for the tables that it reads.
 //!
 //! If a single operator reads a table, its rows are evaluated for that operator as they arrive:
-//! group key and arguments for a reduction, key and value for an arrangement or a top-k. Otherwise
+//! group key and arguments for a reduction, key and value for an arrangement. Otherwise
 //! they enter as rows.
 
 use crate::data::types::*;

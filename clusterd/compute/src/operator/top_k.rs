@@ -32,6 +32,9 @@ use plan::{ScalarExpr, guarded};
 use repr::{Datum, Diff, Row, RowArena, RowPacker, RowRef, SqlError, SqlState};
 use std::hash::{BuildHasher, RandomState};
 
+/// Heads are made for this limit if it is not a constant. A greater one costs a further read.
+const USUAL_LIMIT: u64 = 16;
+
 /// The first rows per group, and the errors of the limit.
 pub fn top_k<'s>(
     rows: Rows<'s>,
@@ -53,7 +56,7 @@ pub fn top_k<'s>(
         move |(row, time, diff), out| {
             packer.extend(group_key.iter().map(|column| row.column(*column)));
             out.oks.push((
-                (packer.finish_row(), order.encode(row.as_ref())),
+                (packer.finish_row(), order.encode(row.as_ref()).to_row()),
                 time,
                 diff,
             ));
@@ -101,7 +104,7 @@ impl RowOrder {
         }
     }
 
-    fn encode(&mut self, row: RowRef<'_>) -> Row {
+    fn encode(&mut self, row: RowRef<'_>) -> RowRef<'_> {
         self.key.begin(0);
         for term in &self.terms {
             self.key
@@ -111,7 +114,7 @@ impl RowOrder {
             self.key
                 .push(Datum::MzTimestamp(by_chance(row)), false, true);
         }
-        self.key.finish(Some(row)).to_row()
+        self.key.finish(Some(row))
     }
 }
 
@@ -148,7 +151,9 @@ impl TopK {
     fn new(plan: &TopKPlan) -> TopK {
         TopK {
             order: None,
-            head_rows: rows_read(plan).unwrap_or(plan.offset) as usize,
+            head_rows: rows_read(plan)
+                .unwrap_or(plan.offset.saturating_add(USUAL_LIMIT))
+                .max(1) as usize,
             limit: plan.limit.clone(),
             offset: plan.offset,
             ctx: EvalCtx::default(),
@@ -215,7 +220,7 @@ impl GroupLogic for TopK {
     fn apply_row(&mut self, state: &mut Group, row: RowRef<'_>, diff: WideDiff) {
         let head = state.head.get_or_insert_with(|| Head::new(self.head_rows));
         match &mut self.order {
-            Some(order) => head.add(order.encode(row).as_ref(), diff),
+            Some(order) => head.add(order.encode(row), diff),
             None => head.add(row, diff),
         }
     }

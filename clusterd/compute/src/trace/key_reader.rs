@@ -1,13 +1,15 @@
 //! Reads chunks key by key, in ascending order, as if they were one batch.
 
 use super::RowBatch;
-use super::batch::SortedCursor;
 use super::chunks::Chunks;
 use crate::data::key::KeyRef;
+use crate::data::rows::PrefixedBytes;
 use crate::data::types::{T, WideDiff};
 use crate::pace::Stall;
-use differential_dataflow::trace::cursor::{Cursor, CursorList, cursor_list};
+use differential_dataflow::trace::implementations::BatchContainer;
 use repr::RowRef;
+use std::cmp::Ordering;
+use std::ops::Range;
 
 /// A value counts as a further step for this many bytes.
 const BYTES_PER_STEP: usize = 256;
@@ -15,17 +17,26 @@ const BYTES_PER_STEP: usize = 256;
 pub struct KeyReader {
     chunks: Chunks,
     chunk: Vec<RowBatch>,
-    cursor: CursorList<SortedCursor>,
+    /// For each batch of the chunk, the first key that has been neither skipped nor opened.
+    next_keys: Vec<usize>,
+    /// The batches that have unread values of the key that was opened last.
+    open: Vec<OpenKey>,
     updates: Vec<(T, WideDiff)>,
+}
+
+struct OpenKey {
+    batch: usize,
+    key: usize,
+    values: Range<usize>,
 }
 
 impl KeyReader {
     pub fn new(chunks: Chunks) -> KeyReader {
-        let (cursor, chunk) = cursor_list(Vec::<RowBatch>::new());
         KeyReader {
             chunks,
-            chunk,
-            cursor,
+            chunk: vec![],
+            next_keys: vec![],
+            open: vec![],
             updates: vec![],
         }
     }
@@ -36,16 +47,29 @@ impl KeyReader {
         &mut self,
         from: Option<KeyRef<'_>>,
     ) -> Result<Option<(KeyRef<'_>, &[RowBatch])>, Stall> {
-        loop {
-            match (self.cursor.get_key(&self.chunk), from) {
-                (Some(key), Some(from)) if key < from => self.cursor.seek_key(&self.chunk, from),
-                (Some(_), _) => return Ok(Some((self.cursor.key(&self.chunk), &self.chunk))),
-                (None, _) => match self.chunks.next_chunk()? {
-                    Some(chunk) => (self.cursor, self.chunk) = cursor_list(chunk),
-                    None => return Ok(None),
-                },
+        if self.open_key() < from {
+            self.open.clear();
+        }
+        while self.open.is_empty() {
+            if let Some(from) = from {
+                self.open_at(from);
+            }
+            if !self.open.is_empty() || self.has_next_key() {
+                break;
+            }
+            if !self.next_chunk()? {
+                return Ok(None);
             }
         }
+        let next_keys = self
+            .chunk
+            .iter()
+            .zip(&self.next_keys)
+            .filter_map(|(batch, at)| batch.keys.get(*at));
+        Ok(self
+            .open_key()
+            .or_else(|| next_keys.min())
+            .map(|key| (key, &self.chunk[..])))
     }
 
     /// Shows further values of a key with their updates, and takes their cost off `steps`. Returns
@@ -62,32 +86,120 @@ impl KeyReader {
         })
     }
 
-    /// As `read`, from a value on. The one for which `see` returns false is the last.
+    /// As `read`, from a value on. The one for which `see` returns false is the last that is consumed.
     pub fn read_while(
         &mut self,
         (key, from): (KeyRef<'_>, Option<RowRef<'_>>),
         steps: &mut usize,
         mut see: impl FnMut(RowRef<'_>, &[(T, WideDiff)]) -> bool,
     ) -> Result<bool, Stall> {
-        while self.seek(Some(key))?.is_some_and(|(found, _)| found == key) {
+        match self.open_key() {
+            Some(open) if open >= key => debug_assert_eq!(open, key, "keys are read in order"),
+            Some(_) | None => self.open_at(key),
+        }
+        loop {
             if let Some(from) = from {
-                self.cursor.seek_val(&self.chunk, from);
+                self.skip_values(from);
             }
-            while let Some(value) = self.cursor.get_val(&self.chunk) {
+            while !self.open.is_empty() {
                 if *steps == 0 {
                     return Ok(false);
                 }
+                let (value, updates) = self.take_value();
                 *steps = steps.saturating_sub(1 + value.byte_len() / BYTES_PER_STEP);
-                self.updates.clear();
-                self.cursor
-                    .map_times(&self.chunk, |time, diff| self.updates.push((*time, *diff)));
-                if !see(value, &self.updates) {
+                if !see(value, updates) {
                     return Ok(true);
                 }
-                self.cursor.step_val(&self.chunk);
             }
-            self.cursor.step_key(&self.chunk);
+            // The last key of a chunk may continue in the next one.
+            if self.has_next_key() || !self.next_chunk()? {
+                return Ok(true);
+            }
+            self.open_at(key);
         }
+    }
+
+    fn open_key(&self) -> Option<KeyRef<'_>> {
+        self.open
+            .first()
+            .map(|open| self.chunk[open.batch].keys.index(open.key))
+    }
+
+    fn has_next_key(&self) -> bool {
+        self.chunk
+            .iter()
+            .zip(&self.next_keys)
+            .any(|(batch, at)| *at < batch.keys.len())
+    }
+
+    /// Returns false at the end.
+    fn next_chunk(&mut self) -> Result<bool, Stall> {
+        let Some(chunk) = self.chunks.next_chunk()? else {
+            return Ok(false);
+        };
+        (self.next_keys, self.chunk) = (vec![0; chunk.len()], chunk);
         Ok(true)
+    }
+
+    /// Skips all lesser keys, and opens this one in the batches that have it.
+    fn open_at(&mut self, key: KeyRef<'_>) {
+        let key = PrefixedBytes::new(key.as_bytes());
+        self.open.clear();
+        for (number, (batch, at)) in self.chunk.iter().zip(&mut self.next_keys).enumerate() {
+            let keys = &batch.keys;
+            let order_at = |at| {
+                if at < keys.len() {
+                    keys.prefixed(at).compare(key)
+                } else {
+                    Ordering::Greater
+                }
+            };
+            let mut order = order_at(*at);
+            if order.is_lt() {
+                *at = keys.seek(*at + 1..keys.len(), key);
+                order = order_at(*at);
+            }
+            if order.is_eq() {
+                self.open.push(OpenKey {
+                    batch: number,
+                    key: *at,
+                    values: batch.first_value(*at)..batch.first_value(*at + 1),
+                });
+                *at += 1;
+            }
+        }
+    }
+
+    fn skip_values(&mut self, before: RowRef<'_>) {
+        let before = PrefixedBytes::new(before.as_bytes());
+        self.open.retain_mut(|OpenKey { batch, values, .. }| {
+            values.start = self.chunk[*batch].vals.seek(values.clone(), before);
+            values.start < values.end
+        });
+    }
+
+    /// The least unread value of the open key, with its updates from all batches, the oldest first.
+    #[inline]
+    fn take_value(&mut self) -> (RowRef<'_>, &[(T, WideDiff)]) {
+        let chunk = &self.chunk;
+        let head = |open: &OpenKey| chunk[open.batch].vals.prefixed(open.values.start);
+        let least = self
+            .open
+            .iter()
+            .min_by(|a, b| head(a).compare(head(b)))
+            .expect("a key is open");
+        let (first, at) = (least.batch, least.values.start);
+        self.updates.clear();
+        self.open.retain_mut(|open| {
+            if open.batch == first
+                || open.batch > first && head(open).compare(chunk[first].vals.prefixed(at)).is_eq()
+            {
+                self.updates
+                    .extend(chunk[open.batch].updates_of(open.values.start));
+                open.values.start += 1;
+            }
+            !open.values.is_empty()
+        });
+        (chunk[first].vals.index(at), &self.updates)
     }
 }

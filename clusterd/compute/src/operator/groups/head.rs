@@ -5,7 +5,7 @@
 //! change nor a restart reads a large group whole, and deleted rows before the bound are not read again.
 //!
 //! ```text
-//! one row is needed, two are kept
+//! a loaded group: one row is needed, and one is spare
 //!
 //! change          head    bound   trace
 //! +a +b +c +d +e  a b     c       a b c d e
@@ -25,7 +25,8 @@ pub struct Head {
     rows: SortedRows,
     /// `None`: no row is missing.
     bound: Option<Row>,
-    rows_max: usize,
+    rows_needed: usize,
+    spare_rows: usize,
 }
 
 impl Head {
@@ -33,11 +34,17 @@ impl Head {
         Head {
             rows: SortedRows::default(),
             bound: None,
-            rows_max: rows_needed.saturating_add(SPARE_ROWS),
+            rows_needed,
+            spare_rows: 0,
         }
     }
 
-    /// The number of rows after which a new head has its bound.
+    /// Has it keep spare rows. A new group needs none, because its first changes are insertions.
+    pub(super) fn expect_deletions(&mut self) {
+        self.spare_rows = SPARE_ROWS;
+    }
+
+    /// The number of rows after which a loaded head has its bound.
     pub(super) fn rows_to_load(rows_needed: usize) -> usize {
         rows_needed.saturating_add(SPARE_ROWS + 1)
     }
@@ -52,7 +59,7 @@ impl Head {
             return;
         }
         self.rows.add(row, diff, &|other| other.cmp(&row));
-        if self.rows.len() > self.rows_max {
+        if self.rows.len() > self.rows_needed.saturating_add(self.spare_rows) {
             self.bound = self.rows.pop().filter(|_| !fault_injection::is("h109"));
         }
     }
@@ -80,7 +87,8 @@ impl Head {
             .has_bound()
             .then(rows_needed)
             .filter(|needed| self.rows.len() < *needed)?;
-        self.rows_max = needed.saturating_add(SPARE_ROWS);
+        self.rows_needed = needed;
+        self.expect_deletions();
         self.bound.take()
     }
 }

@@ -250,6 +250,7 @@ impl<L: GroupLogic> Pass<L> {
                         )]);
                     }
                     let heads = L::heads(state);
+                    heads.iter_mut().for_each(Head::expect_deletions);
                     let full = heads
                         .iter()
                         .skip(section)
@@ -269,15 +270,14 @@ impl<L: GroupLogic> Pass<L> {
                 }
             }
             Phase::Settling => {
-                let sink = if fault_injection::is("h103") {
-                    out
+                let is_settled = if *is_changed && fault_injection::is("h103") {
+                    logic.emit_part(columns, state, *time, out, steps)
                 } else {
-                    &mut self.discarded
+                    !*is_changed
+                        || logic.settle(state)
+                        || logic.emit_part(columns, state, *time, &mut self.discarded, steps)
                 };
-                if !*is_changed
-                    || logic.settle(state)
-                    || logic.emit_part(columns, state, *time, sink, steps)
-                {
+                if is_settled {
                     (*phase, *is_changed) = (Phase::Reading, false);
                 }
                 self.discarded.oks.clear();
@@ -313,6 +313,7 @@ impl<L: GroupLogic> Pass<L> {
             Phase::Applying => match self.later.pop_if(|(at, ..)| at <= time) {
                 Some((_, row, diff)) => {
                     self.later_bytes -= row.byte_len();
+                    L::heads(state).iter_mut().for_each(Head::expect_deletions);
                     logic.apply_row(state, row.as_ref(), diff);
                     *steps -= 1;
                 }

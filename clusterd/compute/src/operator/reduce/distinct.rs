@@ -33,19 +33,19 @@ use smallvec::SmallVec;
 /// The bits are those of an `int4` that is not negative.
 const SET_ARGUMENTS_MAX: usize = 31;
 
-/// The input is from [`DistinctKeys`]. An output row has the key and all arguments, which are NULL outside
-/// one set.
+/// Columns of the output after the key: a set, the bits of some of its arguments, and their value.
+pub const VALUE_COLUMNS: usize = 3;
+
+/// The input is from [`DistinctKeys`]. Each bit of the output counts on its own: a value need not be
+/// retracted with the combination of bits that it was inserted with.
 pub fn distinct_values<'s>(
     keyed: KeyedRows<'s>,
-    (key_arity, arguments): (usize, usize),
-    sets: &[Vec<usize>],
+    key_arity: usize,
     footprint: &Footprint,
     name: &str,
 ) -> Rows<'s> {
     let logic = DistinctValues {
         key_arity,
-        arguments,
-        sets: sets.to_vec(),
         packer: RowPacker::new(),
     };
     maintain(keyed, logic, footprint, name).0
@@ -73,7 +73,14 @@ impl DistinctKeys {
 }
 
 impl Keyer for DistinctKeys {
-    fn add(&mut self, row: &View<'_, '_>, time: T, diff: WideDiff, out: &mut Vec<KeyedUpdate>) {
+    fn add(
+        &mut self,
+        row: &View<'_, '_>,
+        time: T,
+        diff: WideDiff,
+        out: &mut Vec<KeyedUpdate>,
+    ) -> usize {
+        let mut bytes = 0;
         let (key, member) = (&mut self.key, &mut self.member);
         let argument = |at: &usize| row.value(self.key_arity + at);
         for (number, set) in (0..).zip(&self.sets) {
@@ -98,7 +105,9 @@ impl Keyer for DistinctKeys {
             member.push(Datum::Int32(bits));
             self.recent
                 .push((key.as_row_ref(), member.as_row_ref()), time, diff, out);
+            bytes += key.byte_len() + member.byte_len();
         }
+        bytes
     }
 }
 
@@ -130,8 +139,6 @@ fn unfiltered(mut expr: &ScalarExpr) -> &ScalarExpr {
 
 struct DistinctValues {
     key_arity: usize,
-    arguments: usize,
-    sets: Vec<Vec<usize>>,
     packer: RowPacker,
 }
 
@@ -163,22 +170,15 @@ impl EqualValues {
 }
 
 impl DistinctValues {
-    fn output_row(&mut self, key: &Row, (member, bits): &Member) -> Row {
+    fn output_row(&mut self, key: &Row, member: RowRef<'_>, bits: i32) -> Row {
         let mut key = key.iter();
-        self.packer.extend_row(key.take_packed(self.key_arity));
-        let set = &self.sets[key.next().expect("a key has its set").unwrap_int32() as usize];
-        let value = if member.as_ref().starts_with_null() {
+        self.packer.extend_row(key.take_packed(self.key_arity + 1));
+        self.packer.push(Datum::Int32(bits));
+        self.packer.extend_row(if member.starts_with_null() {
             key.remainder()
         } else {
-            member.as_ref()
-        };
-        let mut set = set.iter().enumerate().peekable();
-        for at in 0..self.arguments {
-            match set.next_if(|(_, of)| **of == at) {
-                Some((bit, _)) if bits >> bit & 1 == 1 => self.packer.extend_row(value),
-                Some(_) | None => self.packer.push(Datum::Null),
-            }
-        }
+            member
+        });
         self.packer.finish_row()
     }
 }
@@ -207,16 +207,18 @@ impl GroupLogic for DistinctValues {
 
     fn emit(&mut self, key: &Row, state: &mut EqualValues, time: T, out: &mut Changes) {
         let output = state.representatives();
-        if output != state.output {
-            for (members, diff) in [(&state.output, -WideDiff::ONE), (&output, WideDiff::ONE)] {
-                out.oks.extend(
-                    members
-                        .iter()
-                        .map(|member| (self.output_row(key, member), time, diff)),
-                );
+        let (old, new) = (&state.output, &output);
+        for (members, others, diff) in [(old, new, -WideDiff::ONE), (new, old, WideDiff::ONE)] {
+            for (value, bits) in members {
+                let same = others.iter().find(|(other, _)| other == value);
+                let changed = bits & !same.map_or(0, |(_, bits)| *bits);
+                if changed != 0 {
+                    out.oks
+                        .push((self.output_row(key, value.as_ref(), changed), time, diff));
+                }
             }
-            state.output = output;
         }
+        state.output = output;
     }
 
     fn heap_bytes(state: &EqualValues) -> usize {

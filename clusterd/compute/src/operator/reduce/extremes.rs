@@ -99,7 +99,14 @@ impl ExtremeKeys {
 }
 
 impl Keyer for ExtremeKeys {
-    fn add(&mut self, row: &View<'_, '_>, time: T, diff: WideDiff, out: &mut Vec<KeyedUpdate>) {
+    fn add(
+        &mut self,
+        row: &View<'_, '_>,
+        time: T,
+        diff: WideDiff,
+        out: &mut Vec<KeyedUpdate>,
+    ) -> usize {
+        let mut bytes = 0;
         self.key.clear();
         row.pack(0..self.key_arity, &mut self.key);
         for (extreme, column) in &self.extremes {
@@ -108,8 +115,10 @@ impl Keyer for ExtremeKeys {
                 let value = extreme.encode(*datum, &mut self.order, &mut self.payload);
                 self.recent
                     .push((self.key.as_row_ref(), value), time, diff, out);
+                bytes += self.key.byte_len() + value.byte_len();
             }
         }
+        bytes
     }
 }
 

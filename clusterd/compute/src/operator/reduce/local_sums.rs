@@ -14,8 +14,7 @@ use std::rc::Rc;
 pub struct LocalSums {
     plan: AccumPlan,
     key_arity: usize,
-    /// For each argument of the plan, its column. `None` stands for NULL.
-    columns: Vec<Option<usize>>,
+    summands: Summands,
     time: T,
     rows: usize,
     keys: Vec<Row>,
@@ -32,6 +31,42 @@ pub struct LocalSums {
     gauge: Rc<Cell<usize>>,
 }
 
+/// The meaning of the columns after the key.
+pub enum Summands {
+    /// Arguments of a row. It has the column for each argument of the plan; `None` stands for NULL.
+    Rows(Vec<Option<usize>>),
+    /// A set, bits and a value (see `distinct`). It has the argument of the plan for each set and bit.
+    DistinctValues(Vec<Vec<usize>>),
+}
+
+impl Summands {
+    #[inline]
+    fn add(
+        &self,
+        plan: &AccumPlan,
+        row: &View<'_, '_>,
+        diff: WideDiff,
+        slots: &mut [i128],
+        sparse: &mut Sparse,
+    ) {
+        match self {
+            Summands::Rows(columns) => {
+                let args =
+                    |arg: usize| columns[arg].map_or(&Datum::Null, |column| row.value(column));
+                plan.accumulate(args, diff, slots, sparse);
+            }
+            Summands::DistinctValues(sets) => {
+                let [set, bits, value] = [3, 2, 1].map(|back| row.value(row.arity() - back));
+                for (bit, arg) in sets[set.unwrap_int32() as usize].iter().enumerate() {
+                    if bits.unwrap_int32() >> bit & 1 == 1 {
+                        plan.replace_null(*arg, value, diff, slots, sparse);
+                    }
+                }
+            }
+        }
+    }
+}
+
 /// With fewer rows than this, the share of distinct keys says little.
 const SAMPLE_ROWS_MIN: usize = 512;
 /// Rows passed on individually after a sample with hardly any repeated keys.
@@ -40,9 +75,9 @@ const BYPASS_ROWS: usize = 1 << 16;
 const LOCAL_GROUPS_MAX: usize = 1 << 12;
 
 impl LocalSums {
-    pub fn new(plan: AccumPlan, key_arity: usize, columns: Vec<Option<usize>>) -> Self {
+    pub fn new(plan: AccumPlan, key_arity: usize, summands: Summands) -> Self {
         LocalSums {
-            columns,
+            summands,
             key_arity,
             scratch: vec![0; plan.slots()],
             plan,
@@ -81,20 +116,26 @@ impl LocalSums {
 }
 
 impl Keyer for LocalSums {
-    fn add(&mut self, row: &View<'_, '_>, time: T, diff: WideDiff, out: &mut Vec<KeyedUpdate>) {
+    fn add(
+        &mut self,
+        row: &View<'_, '_>,
+        time: T,
+        diff: WideDiff,
+        out: &mut Vec<KeyedUpdate>,
+    ) -> usize {
         if self.bypass > 0 {
             row.pack(0..self.key_arity, &mut self.packer);
             self.bypass -= 1;
             self.scratch.fill(0);
-            let args = |i: usize| self.columns[i].map_or(&Datum::Null, |column| row.value(column));
             let mut sparse = Sparse::default();
-            (self.plan).accumulate(args, diff, &mut self.scratch, &mut sparse);
-            let key = self.packer.finish_row();
+            self.summands
+                .add(&self.plan, row, diff, &mut self.scratch, &mut sparse);
+            let (bytes, key) = (self.packer.byte_len(), self.packer.finish_row());
             let update = self
                 .counters
                 .update(&self.scratch, &sparse, self.plan.counts_only_rows());
             out.extend(update.map(|(value, diff)| ((key, value), time, diff)));
-            return;
+            return bytes;
         }
         if time != self.time || self.keys.len() >= LOCAL_GROUPS_MAX {
             self.flush(out);
@@ -109,8 +150,9 @@ impl Keyer for LocalSums {
         };
         let width = self.plan.slots();
         let slots = &mut self.slots[group * width..(group + 1) * width];
-        let args = |i: usize| self.columns[i].map_or(&Datum::Null, |column| row.value(column));
-        (self.plan).accumulate(args, diff, slots, &mut self.sparse[group]);
+        self.summands
+            .add(&self.plan, row, diff, slots, &mut self.sparse[group]);
+        self.keys[group].byte_len()
     }
 
     fn flush(&mut self, out: &mut Vec<KeyedUpdate>) {

@@ -6,12 +6,12 @@
 //!        +----------------------------------+--> extremes --> output
 //! ```
 //!
-//! Stages without aggregates are left out. The sums get rows of two kinds, in each of which the arguments
-//! of the other kind are NULL, and so are ignored.
+//! Stages without aggregates are left out. In the sums, a row has NULL for each aggregate with DISTINCT,
+//! and each distinct value then replaces one of those NULLs.
 
-use super::distinct::{DistinctKeys, distinct_values, sets_of};
+use super::distinct::{DistinctKeys, VALUE_COLUMNS, distinct_values, sets_of};
 use super::extremes::{EXTREMES_MAX, ExtremeKeys, is_extreme, with_extremes};
-use super::local_sums::LocalSums;
+use super::local_sums::{LocalSums, Summands};
 use super::sets::keeps_all_values;
 use super::{compose, total};
 use crate::data::types::*;
@@ -65,7 +65,7 @@ impl<'a> Stages<'a> {
         let keys = self.plan.group_key.len();
         let mut keyers: Vec<Box<dyn Keyer>> = vec![];
         if self.has_sums() {
-            keyers.push(self.local_sums(false));
+            keyers.push(self.sums_of_rows());
         }
         if !self.sets.is_empty() {
             keyers.push(Box::new(DistinctKeys::new(keys, &self.sets)));
@@ -132,14 +132,16 @@ impl<'a> Stages<'a> {
     ) -> (Rows<'s>, Rows<'s>) {
         let mut summed = keyed.remove(0);
         if let Some(values) = keyed.pop() {
-            let (keys, width) = (self.plan.group_key.len(), self.arguments.len());
-            let name = format!("{name} (distinct)");
-            let values = distinct_values(values, (keys, width), &self.sets, footprint, &name);
-            let columns = RowMfp::with_values(&Mfp::identity(keys + width), &[keys + width], keys);
+            let (keys, name) = (self.plan.group_key.len(), format!("{name} (distinct)"));
+            let (values, arity) = (
+                distinct_values(values, keys, footprint, &name),
+                keys + VALUE_COLUMNS,
+            );
+            let columns = RowMfp::with_values(&Mfp::identity(arity), &[arity], keys);
             // Columns have no errors.
             let (mut keyed, _) = key_rows(
                 values,
-                Keying::new(columns, vec![self.local_sums(true)]),
+                Keying::new(columns, vec![self.sums_of_values()]),
                 &name,
             );
             summed = summed.concat(keyed.remove(0));
@@ -152,8 +154,8 @@ impl<'a> Stages<'a> {
         let (keys, width) = (self.plan.group_key.len(), self.arguments.len());
         let aggregates = self.summed().map(|(aggregate, at)| AggregateExpr {
             func: aggregate.func.clone(),
-            // A literal needs no counter of NULLs, but would count the distinct values as rows.
-            expr: if self.sets.is_empty() && aggregate.expr.as_literal().is_some() {
+            // A literal needs no counter of NULLs.
+            expr: if !aggregate.distinct && aggregate.expr.as_literal().is_some() {
                 aggregate.expr.clone()
             } else {
                 ScalarExpr::Column(keys + usize::from(aggregate.distinct) * width + at)
@@ -168,19 +170,49 @@ impl<'a> Stages<'a> {
         }
     }
 
-    /// Sums the rows of one kind, which have the key and the arguments.
-    fn local_sums(&self, are_distinct: bool) -> Box<dyn Keyer> {
-        let (keys, plan) = (
-            self.plan.group_key.len(),
-            self.plan_of_sums(self.all_sums()),
-        );
-        let accum = AccumPlan::new(&plan.aggregates);
-        let column_of = |argument: &ScalarExpr| {
-            let mut aggregates = plan.aggregates.iter().zip(self.summed());
-            let (_, (original, at)) = aggregates.find(|(of, _)| of.expr == *argument)?;
-            (original.distinct == are_distinct).then_some(keys + at)
+    /// The counters of the sums. For each of their arguments: whether it has DISTINCT, and its position.
+    fn counters(&self) -> (AccumPlan, Vec<(bool, usize)>) {
+        let aggregates = self.plan_of_sums(self.all_sums()).aggregates;
+        let accum = AccumPlan::new(&aggregates);
+        let origin = |argument: &ScalarExpr| {
+            let mut all = aggregates.iter().zip(self.summed());
+            let (_, (original, at)) = all
+                .find(|(of, _)| of.expr == *argument)
+                .expect("an aggregate has it");
+            (original.distinct, at)
         };
-        let columns = accum.args().map(column_of).collect();
-        Box::new(LocalSums::new(accum, keys, columns))
+        let origins = accum.args().map(origin).collect();
+        (accum, origins)
+    }
+
+    fn sums_of_rows(&self) -> Box<dyn Keyer> {
+        let (keys, (accum, origins)) = (self.plan.group_key.len(), self.counters());
+        let columns = origins
+            .iter()
+            .map(|(is_distinct, at)| (!is_distinct).then_some(keys + at));
+        Box::new(LocalSums::new(
+            accum,
+            keys,
+            Summands::Rows(columns.collect()),
+        ))
+    }
+
+    fn sums_of_values(&self) -> Box<dyn Keyer> {
+        let (keys, (accum, origins)) = (self.plan.group_key.len(), self.counters());
+        let argument = |at: &usize| {
+            origins
+                .iter()
+                .position(|of| *of == (true, *at))
+                .expect("it is summed")
+        };
+        let sets = self
+            .sets
+            .iter()
+            .map(|set| set.iter().map(argument).collect());
+        Box::new(LocalSums::new(
+            accum,
+            keys,
+            Summands::DistinctValues(sets.collect()),
+        ))
     }
 }
