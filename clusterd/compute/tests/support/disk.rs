@@ -257,7 +257,7 @@ fn deleted_rows_leave_the_disk() {
     wait_until("all updates have cancelled", || !scenario.disk.is_in_use());
 }
 
-/// Its trace has retractions, so that deletions are positive there.
+/// The trace of the filter has retractions, so that deletions are positive there.
 #[test]
 fn deleted_rows_leave_the_files_of_a_temporal_filter() {
     let until = lit(Datum::MzTimestamp(1 << 40), SqlType::MzTimestamp);

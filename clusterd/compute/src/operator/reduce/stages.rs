@@ -60,7 +60,7 @@ impl<'a> Stages<'a> {
         })
     }
 
-    /// Its outputs are for the sums, the distinct values and the extremes, as far as the plan has them.
+    /// The outputs are for the sums, the distinct values and the extremes, as far as the plan has them.
     pub fn keying(&self, input: &Mfp) -> Keying {
         let keys = self.plan.group_key.len();
         let mut keyers: Vec<Box<dyn Keyer>> = vec![];
