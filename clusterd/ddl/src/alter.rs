@@ -337,14 +337,14 @@ fn alter_ops(
     catalog: &Catalog,
 ) -> Result<Vec<CatalogOp>> {
     let mut ops = match &plan.drop {
-        Some(drop) => drop_ops(catalog, drop, attempt.cancel)?,
+        Some(drop) => drop_ops(catalog, drop, attempt)?,
         None => vec![],
     };
     let dropped = plan.drop.iter().flat_map(|drop| drop.ids.iter().copied());
     let maker = PlanOptions {
         hidden: dropped.collect(),
         again: true,
-        cancel: Some(attempt.cancel),
+        ..PlanOptions::new(attempt)
     };
     let table_of = |item: &Item| match catalog.item(item.id).map(|old| &old.kind) {
         Some(ItemKind::Table(old)) => Some(old.clone()),

@@ -24,7 +24,7 @@ use state::command::CatalogOp;
 use table_engine::table::{SPARSE_TREES_LEVEL, TableIndex};
 
 use crate::readers::{dataflow_of, update_ops};
-use crate::{PlanOptions, planned_now};
+use crate::{PlanOptions, plan_again};
 
 /// An index on a larger table gets an arrangement only with IN CLUSTER.
 const ARRANGED_BYTES_MAX: u64 = 1 << 30;
@@ -249,7 +249,7 @@ fn put_arranged(catalog: &mut Catalog, indexes: &[Arc<Item>]) {
 fn with_new_plan(catalog: &Catalog, index: Arc<Item>) -> Result<Arc<Item>> {
     let mut catalog = catalog.clone();
     catalog.items.put(Arc::clone(&index));
-    planned_now(&catalog, &index).map(Arc::new)
+    plan_again(&catalog, &index, &PlanOptions::replanning(None)).map(Arc::new)
 }
 
 fn replace_plans(catalog: &Catalog, indexes: Vec<Arc<Item>>) -> Result<Vec<CatalogOp>> {
@@ -257,5 +257,10 @@ fn replace_plans(catalog: &Catalog, indexes: Vec<Arc<Item>>) -> Result<Vec<Catal
         .into_iter()
         .map(|index| with_new_plan(catalog, index));
     let items = items.collect::<Result<_>>()?;
-    update_ops(catalog, items, &BTreeSet::new(), &PlanOptions::replanning())
+    update_ops(
+        catalog,
+        items,
+        &BTreeSet::new(),
+        &PlanOptions::replanning(None),
+    )
 }

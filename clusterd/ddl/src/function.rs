@@ -24,7 +24,7 @@ pub(super) fn function_ops(
 ) -> Result<Vec<CatalogOp>> {
     if let Some(drop) = &plan.drop {
         attempt.messages.planner_notices(&drop.notices);
-        return drop_ops(catalog, drop, attempt.cancel);
+        return drop_ops(catalog, drop, attempt);
     }
     let mut ops: Vec<_> = plan
         .function
@@ -62,7 +62,7 @@ pub(super) fn function_ops(
     let hidden = plan.stale.iter().copied().filter(is_index).collect();
     let maker = PlanOptions {
         hidden,
-        ..PlanOptions::new(attempt.cancel)
+        ..PlanOptions::new(attempt)
     };
     let updated = update_in_order(after.clone(), stale, |now, item| {
         updated_item(catalog, now, item, &maker)

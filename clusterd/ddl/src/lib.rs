@@ -43,8 +43,10 @@ use executor::transaction::catalog_ops::{add_ops, check_keeps_history, has_other
 use executor::transaction::claims::WriteKind;
 use executor::transaction::commit::send_transaction;
 use executor::transaction::scratch;
+use executor::transaction::snapshot::known_point;
 use session::Attempt;
 use session::transaction::reads::Read;
+use state::State;
 
 use host::BoxFuture;
 use ingest::create_sink;
@@ -310,14 +312,12 @@ fn catalog_ops(
         | DdlPlan::CreateSequence(create) => {
             attempt.messages.planner_notices(&create.notices);
             match create.replaces {
-                Some(_) => {
-                    replace::replace_view(catalog, &create.item, &PlanOptions::new(attempt.cancel))
-                }
+                Some(_) => replace::replace_view(catalog, &create.item, &PlanOptions::new(attempt)),
                 None => Ok(create_ops(attempt.context, create)),
             }
         }
         DdlPlan::CreateTableAs(create) => Ok(create_ops(attempt.context, &create.create)),
-        DdlPlan::DiscardTemp(drop) => drop_ops(catalog, drop, attempt.cancel),
+        DdlPlan::DiscardTemp(drop) => drop_ops(catalog, drop, attempt),
         DdlPlan::CreateMaterializedView(create) => {
             maintained::create_view(attempt, create, catalog)
         }
@@ -385,7 +385,7 @@ fn catalog_ops(
             } else {
                 check_databases_unused(attempt.adapter, catalog, &drop.databases)?;
             }
-            let mut ops = drop_ops(catalog, drop, attempt.cancel)?;
+            let mut ops = drop_ops(catalog, drop, attempt)?;
             ops.extend(arrangement::drop_unused(&function::with_definitions(
                 catalog, &ops,
             ))?);
@@ -546,23 +546,28 @@ struct PlanOptions<'a> {
     again: bool,
     /// Cancels the planning together with the statement that waits for it, if there is one.
     cancel: Option<&'a CancelHandle>,
+    /// Has the sizes of the tables. The plan of an index on a table does not need them.
+    state: Option<Arc<State>>,
 }
 
 impl<'a> PlanOptions<'a> {
-    fn new(cancel: &'a CancelHandle) -> Self {
+    fn new(attempt: &Attempt<'a>) -> Self {
+        let point = known_point(attempt.adapter, attempt.txn);
         PlanOptions {
             hidden: BTreeSet::new(),
             again: false,
-            cancel: Some(cancel),
+            cancel: Some(attempt.cancel),
+            state: Some(Arc::clone(attempt.txn.view(&point).0)),
         }
     }
 
     /// For an existing object, without a statement that could be cancelled.
-    fn replanning() -> Self {
+    fn replanning(state: Option<Arc<State>>) -> Self {
         PlanOptions {
             hidden: BTreeSet::new(),
             again: true,
             cancel: None,
+            state,
         }
     }
 }
@@ -665,6 +670,8 @@ fn optimize(
     oracle.hidden.clone_from(&maker.hidden);
     oracle.with_outdated = maker.again;
     oracle.is_for_stored_plan = true;
+    let shard_rows = |id| maker.state.as_ref().map_or(0, |state| state.shard_rows(id));
+    oracle.shard_rows = &shard_rows;
     let check = maker.cancel.map(plan_check);
     if let Some(check) = &check {
         oracle.check = check;
@@ -689,11 +696,11 @@ fn stored_plan(exec: &DataflowExec) -> Result<StoredPlan> {
 }
 
 /// Drops the items. Other items that use a dropped index get a new plan in the same transaction.
-fn drop_ops(catalog: &Catalog, drop: &DropPlan, cancel: &CancelHandle) -> Result<Vec<CatalogOp>> {
+fn drop_ops(catalog: &Catalog, drop: &DropPlan, attempt: &Attempt<'_>) -> Result<Vec<CatalogOp>> {
     let maker = PlanOptions {
         hidden: drop.ids.iter().copied().collect(),
         again: true,
-        cancel: Some(cancel),
+        ..PlanOptions::new(attempt)
     };
     let views = unique::views_without_checks(catalog, &maker)?;
     let mut ops = readers::update_ops(catalog, views, &maker.hidden, &maker)?;
@@ -762,8 +769,12 @@ fn want_replan(catalog: &Catalog, id: GlobalId, kind: ObjectKind) -> Result<Vec<
 }
 
 /// The item with the plan that it would get if it were created now.
-pub fn planned_now(catalog: &Catalog, item: &Item) -> Result<Item> {
-    plan_again(catalog, item, &PlanOptions::replanning())
+pub fn planned_now(state: &Arc<State>, item: &Item) -> Result<Item> {
+    plan_again(
+        state.catalog(),
+        item,
+        &PlanOptions::replanning(Some(Arc::clone(state))),
+    )
 }
 
 /// Plans the item again, without the hidden arrangements. The name in the plan is kept, because a

@@ -22,7 +22,7 @@ pub(super) fn create_view(
     create: &CreateDataflowPlan,
     catalog: &Catalog,
 ) -> Result<Vec<CatalogOp>> {
-    let options = PlanOptions::new(attempt.cancel);
+    let options = PlanOptions::new(attempt);
     let plan = |catalog: &Catalog| {
         let (item, mir) = (create.item.clone(), create.mir.clone());
         plan_materialized_view(catalog, item, mir, create.desc.types.clone(), &options)
@@ -40,7 +40,7 @@ pub(super) fn create_index(
     attempt.messages.planner_notices(&create.notices);
     let options = PlanOptions {
         again: true,
-        ..PlanOptions::new(attempt.cancel)
+        ..PlanOptions::new(attempt)
     };
     let view = Vec::from_iter(unique::view_with_check(catalog, create, &options)?);
     let mut after = catalog.clone();
@@ -62,7 +62,7 @@ pub(super) fn add_index(
     create: &CreateIndexPlan,
     catalog: &mut Catalog,
 ) -> Result<Vec<CatalogOp>> {
-    let options = PlanOptions::new(attempt.cancel);
+    let options = PlanOptions::new(attempt);
     let plan = |catalog: &Catalog| plan_index(catalog, create.item.clone(), &options);
     let is_on_stored_rows = catalog
         .item(create.on)

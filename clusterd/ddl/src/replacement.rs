@@ -112,7 +112,7 @@ fn plan_change(
         return Err(Failure::CatalogMoved);
     };
     let catalog = point.state.catalog();
-    let change = || Change::plan(catalog, &now.create, plan.retain_us, attempt.cancel);
+    let change = || Change::plan(catalog, &now.create, plan.retain_us, attempt);
     Ok(host::block_in_place(|| preparer.limited(change))??)
 }
 

@@ -89,7 +89,7 @@ pub(super) fn role_ops(
     }
     if let Some(drop) = &plan.dropped {
         attempt.messages.planner_notices(&drop.notices);
-        ops.extend(drop_ops(catalog, drop, attempt.cancel)?);
+        ops.extend(drop_ops(catalog, drop, attempt)?);
     }
     Ok(ops)
 }

@@ -58,7 +58,7 @@ fn alter_type(
     point: &ReadPoint,
     catalog: &Arc<Catalog>,
 ) -> Result<()> {
-    let ops = type_ops(attempt.cancel, alter, catalog)?;
+    let ops = type_ops(attempt, alter, catalog)?;
     let change = |name: &str| format!("change a name that the plan of \"{name}\" contains");
     check_keeps_history(attempt.txn, &ops, point, change)?;
     let mut changed = vec![];
@@ -84,7 +84,7 @@ fn alter_type(
 }
 
 fn type_ops(
-    cancel: &Arc<CancelHandle>,
+    attempt: &Attempt<'_>,
     alter: &AlterTypePlan,
     catalog: &Catalog,
 ) -> Result<Vec<CatalogOp>> {
@@ -105,7 +105,7 @@ fn type_ops(
     if let Some(renamed) = &alter.renamed {
         let maker = PlanOptions {
             again: true,
-            ..PlanOptions::new(cancel)
+            ..PlanOptions::new(attempt)
         };
         // A plan may also have what was computed from the old name, such as a text.
         let mut named: BTreeSet<GlobalId> = updates.keys().copied().collect();

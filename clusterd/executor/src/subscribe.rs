@@ -186,7 +186,9 @@ pub async fn subscribe(
         is_past: up_to.is_some_and(|up_to| up_to <= point.ts),
     };
     let (planned, looked_up) = with_values(attempt, &catalog, |values| {
-        host::block_in_place(|| prepare::preparer(attempt).limited(|| query.plan(values)))
+        host::block_in_place(|| {
+            prepare::preparer(attempt).limited(|| query.plan(values, &point.state))
+        })
     });
     attempt.txn.read_catalog_if(looked_up);
     let planned = planned??;

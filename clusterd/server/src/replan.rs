@@ -155,7 +155,7 @@ impl Leader {
         let replans = &catalog.replans;
         let now = (catalog.version, catalog.level);
         if self.seen.catalog.replace(now) != Some(now) {
-            let ops = host::block_in_place(|| self.seen.examine(catalog));
+            let ops = host::block_in_place(|| self.seen.examine(state));
             if !ops.is_empty() {
                 return ops;
             }
@@ -193,14 +193,14 @@ impl Leader {
     /// Plans an object again. If the plan differs, has the new dataflow built. A statement also
     /// replaces a dataflow that a replica has stopped or disabled: replicas count failures by
     /// dataflow, so the new one is built at once.
-    async fn begin(&self, state: &State, item: &Item, why: &str) -> Vec<CatalogOp> {
+    async fn begin(&self, state: &Arc<State>, item: &Item, why: &str) -> Vec<CatalogOp> {
         let catalog = state.catalog();
         let object = named::item(catalog, item.id);
         let keeps = vec![CatalogOp::EndReplan {
             item: item.id,
             takes_over: false,
         }];
-        let (old, new) = match host::block_in_place(|| planned_now(catalog, item)) {
+        let (old, new) = match host::block_in_place(|| planned_now(state, item)) {
             Ok(new) => (item.plan(), new),
             Err(error) => {
                 tracing::error!(object, why, %error, "replanning an object failed, so it keeps its old plan: drop it and create it again");
@@ -384,8 +384,9 @@ fn logged_drops(ops: repr::error::Result<Vec<CatalogOp>>, reason: &str) -> Vec<C
 
 impl ReplanProgress {
     /// The operations that a new version of the catalog calls for.
-    fn examine(&mut self, catalog: &Catalog) -> Vec<CatalogOp> {
-        let (items, examined) = (self.mistakes(catalog), catalog.level);
+    fn examine(&mut self, state: &Arc<State>) -> Vec<CatalogOp> {
+        let catalog = state.catalog();
+        let (items, examined) = (self.mistakes(state), catalog.level);
         let is_new_level = catalog.replans.examined < examined;
         if items.is_empty() && !is_new_level {
             return logged_drops(drop_unused(catalog), "no view reads them");
@@ -399,7 +400,8 @@ impl ReplanProgress {
 
     /// Objects whose plans are known to be wrong, with the reason. Each plan is examined once at
     /// each feature level, which may rise while this node leads.
-    fn mistakes(&mut self, catalog: &Catalog) -> BTreeMap<GlobalId, String> {
+    fn mistakes(&mut self, state: &Arc<State>) -> BTreeMap<GlobalId, String> {
+        let catalog = state.catalog();
         let replans = &catalog.replans;
         let mut found = BTreeMap::new();
         let plans = catalog.items.maintained();
@@ -413,7 +415,7 @@ impl ReplanProgress {
                 Ok(dataflow) => mistake_of(&dataflow, replans.examined, catalog.level),
                 Err(error) => Some(format!("it cannot be read: {error}")),
             };
-            let mistake = mistake.or_else(|| differs_when_replanned(catalog, item, plan));
+            let mistake = mistake.or_else(|| differs_when_replanned(state, item, plan));
             found.extend(mistake.map(|mistake| (item.id, mistake)));
         }
         found
@@ -504,11 +506,12 @@ impl ReplanProgress {
 /// Whether this release would plan the object differently; checked once for each new feature level.
 /// Constants are evaluated during planning, so an error of an older release in a constant is not
 /// visible in the plan itself.
-fn differs_when_replanned(catalog: &Catalog, item: &Item, plan: &Plan) -> Option<String> {
+fn differs_when_replanned(state: &Arc<State>, item: &Item, plan: &Plan) -> Option<String> {
+    let catalog = state.catalog();
     if catalog.replans.examined >= catalog.level {
         return None;
     }
-    let now = planned_now(catalog, item).ok()?;
+    let now = planned_now(state, item).ok()?;
     let differs = now.plan()?.bytes != plan.bytes;
     differs.then(|| "this release plans it differently".to_owned())
 }

@@ -217,6 +217,26 @@ impl MirMfp {
     }
 }
 
+/// The plan whose columns are these expressions over `input`.
+pub fn select(input: Mir, columns: Vec<ScalarExpr>) -> Mir {
+    let arity = input.arity();
+    let outputs = Vec::from_iter(arity..arity + columns.len());
+    let mut block = MirMfp::identity(arity);
+    block.map(columns);
+    block.project(&outputs);
+    block.normalize();
+    block.into_mir(input)
+}
+
+/// The node below all Maps, Filters and Projects at the top of a plan.
+pub fn below_block(mut mir: &Mir) -> &Mir {
+    while let Mir::Map { input, .. } | Mir::Filter { input, .. } | Mir::Project { input, .. } = mir
+    {
+        mir = input;
+    }
+    mir
+}
+
 fn filter(input: Mir, predicates: Vec<ScalarExpr>) -> Mir {
     if predicates.is_empty() {
         input

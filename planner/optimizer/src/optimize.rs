@@ -23,7 +23,7 @@ pub use crate::access::catalog::{
 pub use crate::access::footprint::Footprint;
 pub use crate::access::lookup::{KeyColumn, KeyExpr, LookupKeys, key_datum};
 pub use crate::transform::Zone;
-pub use bind::{BoundPath, BoundSelect, bind_block, bind_dataflow_settings, bind_mir, reads_time};
+pub use bind::{BoundPath, BoundSelect, bind_block, bind_dataflow_settings, bind_mir};
 pub use dataflow::{DataflowExec, ExportSpec, optimize_dataflow};
 pub use explain::{Notes, explain_annotated, explain_optimized, explain_physical};
 pub use inputs::{IndexLookup, QueryInput, QueryInputs};

@@ -23,27 +23,58 @@ mod filtered_join;
 pub mod fixpoints;
 pub mod fold_constants;
 pub mod fuse;
+mod grouping_sets;
 pub mod inline_lets;
 pub mod inline_views;
 mod join_cut;
 pub mod join_fusion;
 pub mod join_implementation;
 pub mod join_order;
+mod late_dimensions;
 mod left_join_chains;
 mod null_safe_joins;
 mod or_joins;
 mod panes;
+mod partition_summaries;
 pub mod pipeline;
 pub mod predicate_pushdown;
 pub(crate) mod range_joins;
+mod rank_demand;
 pub mod reduce_elision;
+mod saturating;
 mod scalars;
 pub mod share_aggregates;
+mod subquery_keys;
 pub mod sum_scale;
 pub mod temporal;
+mod time_pullup;
 pub mod topk_elision;
 pub mod union_cancel;
 mod window;
+
+use plan::Mir;
+use repr::{GlobalId, Level};
+
+/// What the rewrites of a maintained plan know beside the plan.
+#[derive(Clone, Copy)]
+pub struct Maintenance<'a> {
+    /// The feature level that all nodes understand.
+    pub level: Level,
+    pub zone: Zone,
+    /// The approximate number of rows of a relation, or 0 if it is unknown.
+    pub rows: &'a dyn Fn(GlobalId) -> u64,
+}
+
+impl Maintenance<'_> {
+    /// The rows of the largest relation that the plan reads directly.
+    fn rows_below(&self, mir: &Mir) -> u64 {
+        mir.depends_on()
+            .into_iter()
+            .map(self.rows)
+            .max()
+            .unwrap_or(0)
+    }
+}
 
 /// The time zone of those functions of a plan that are not bound to settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +83,19 @@ pub enum Zone {
     Utc,
     /// The time zone of a session, which is not known while the plan is made.
     Session,
+}
+
+/// Replaces each node for which `rewrite` has a plan, inputs first. Recursions are left alone.
+fn rewrite_outside_recursions(mir: &mut Mir, rewrite: &mut dyn FnMut(&Mir) -> Option<Mir>) {
+    if matches!(mir, Mir::Recursive { .. }) {
+        return;
+    }
+    for child in mir.children_mut() {
+        rewrite_outside_recursions(child, rewrite);
+    }
+    if let Some(new) = rewrite(mir) {
+        *mir = new;
+    }
 }
 
 #[cfg(test)]

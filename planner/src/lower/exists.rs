@@ -168,11 +168,25 @@ impl Lower {
         outer: &Outer,
     ) -> Result<Lowered, SqlError> {
         let arity = input.types.len();
+        let (relation, pairs) = without_tested_columns(relation);
         let correlation = self.correlate(&relation, &mut input, outer, None);
         let n = correlation.columns.len();
-        let sub = self.relation(relation, &correlation.outer)?;
-        let present = sub.project((0..n).collect()).distinct();
-        let equivalences = correlation.equivalences(arity);
+        let mut sub = self.relation(relation, &correlation.outer)?;
+        let mut equivalences = correlation.equivalences(arity);
+        let mut values = vec![];
+        for (tested, value) in pairs {
+            let tested = self.scalar(tested, &mut input, outer)?;
+            let ty = tested.typ(&input.types).ty;
+            equivalences.push(vec![
+                canonical(tested, &ty),
+                ScalarExpr::Column(arity + n + values.len()),
+            ]);
+            values.push(self.scalar(value, &mut sub, &correlation.outer)?);
+        }
+        let outputs = (0..n)
+            .chain(sub.types.len()..sub.types.len() + values.len())
+            .collect();
+        let present = sub.map(values).project(outputs).distinct();
         let Lowered { mir: rows, types } = input;
         let joined = dependent_join(rows.clone(), present.mir, equivalences, false);
         let matched = project(joined, (0..arity).collect());
@@ -254,6 +268,35 @@ fn equated(relation: Hir) -> Result<EquiCorrelation, Hir> {
         base: base.clone().filter(local),
         pairs,
     })
+}
+
+/// Takes the equalities of `x IN (subquery)` off a subquery that ends with an aggregate or a LIMIT,
+/// so that it is not computed again for each `x`. In other subqueries they narrow the search.
+/// Returns them as [`EquiCorrelation::pairs`].
+fn without_tested_columns(relation: Hir) -> (Hir, Vec<(HirScalar, HirScalar)>) {
+    let Hir::Filter { input, predicates } = &relation else {
+        return (relation, vec![]);
+    };
+    let mut last = &**input;
+    while let Hir::Project { input, .. } | Hir::Map { input, .. } = last {
+        last = input;
+    }
+    let conjuncts = predicates
+        .iter()
+        .cloned()
+        .flat_map(HirScalar::into_conjuncts);
+    let pairs = conjuncts.map(|predicate| match classify(predicate)? {
+        Class::Pair(tested, value) => Some((tested, value)),
+        Class::Local(_) => None,
+    });
+    match (last, pairs.collect()) {
+        (Hir::Reduce { global: true, .. } | Hir::TopK { .. }, Some(pairs))
+            if input.is_correlated() =>
+        {
+            ((**input).clone(), pairs)
+        }
+        _ => (relation, vec![]),
+    }
 }
 
 /// Whether leaving the expression out can make no difference.

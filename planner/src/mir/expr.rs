@@ -116,18 +116,15 @@ pub fn disjuncts(expr: ScalarExpr, out: &mut Vec<ScalarExpr>) {
 
 /// Whether evaluation can raise an error. Parameters and statement values are constants by then.
 pub fn can_error(expr: &ScalarExpr) -> bool {
-    let mut found = false;
-    expr.visit(&mut |e| {
-        found |= match e {
-            ScalarExpr::Literal(value, _) => value.is_err(),
-            ScalarExpr::Call { func, .. } => func.def().can_error,
-            ScalarExpr::Column(_)
-            | ScalarExpr::Param(..)
-            | ScalarExpr::Unmaterializable(_)
-            | ScalarExpr::If { .. } => false,
+    match expr {
+        ScalarExpr::Literal(value, _) => value.is_err(),
+        ScalarExpr::Call { func, args, .. } => {
+            plan::budget::checkpoint();
+            func.can_error || !func.catches_errors() && args.iter().any(can_error)
         }
-    });
-    found
+        ScalarExpr::If { .. } => expr.children().into_iter().any(can_error),
+        ScalarExpr::Column(_) | ScalarExpr::Param(..) | ScalarExpr::Unmaterializable(_) => false,
+    }
 }
 
 /// Whether the value is the same for every row of one execution: no columns, no `mz_now()`.

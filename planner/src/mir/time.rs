@@ -1,7 +1,7 @@
 //! The meaning of `now()`: the start of the transaction in a statement, and the logical time in a
 //! maintained view.
 
-use crate::mir::visit_scalars_mut;
+use crate::mir::{visit_scalars, visit_scalars_mut};
 use plan::scalar::Unmaterializable;
 use plan::{Func, Mir, ScalarExpr};
 use repr::SqlType;
@@ -29,4 +29,13 @@ pub fn replace_now(mir: &mut Mir, value: &dyn Fn() -> Option<ScalarExpr>) {
             });
         });
     });
+}
+
+/// Whether the plan asks for the time of the read.
+pub fn reads_time(mir: &Mir) -> bool {
+    let mut found = false;
+    mir.visit(&mut |node| {
+        visit_scalars(node, &mut |e| found |= e.contains_mz_now());
+    });
+    found
 }

@@ -228,6 +228,11 @@ impl State {
         self.shards.get(&id)
     }
 
+    /// The number of rows in a shard, or 0 if there is no such shard.
+    pub fn shard_rows(&self, id: ShardId) -> u64 {
+        self.shard(id).map_or(0, |shard| shard.rows())
+    }
+
     pub fn shards(&self) -> impl Iterator<Item = &Arc<Shard>> {
         self.shards.values()
     }

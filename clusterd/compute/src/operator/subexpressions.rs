@@ -167,7 +167,13 @@ impl Graph {
             let evaluated = match &value.expr {
                 ScalarExpr::Call { func, args, .. } => match func.def().kind {
                     Kind::Strict(_) | Kind::NullAware(_) => args.len(),
-                    Kind::Lazy(LazyKind::And | LazyKind::Or | LazyKind::Coalesce) => 1,
+                    Kind::Lazy(
+                        LazyKind::And
+                        | LazyKind::Or
+                        | LazyKind::Coalesce
+                        | LazyKind::OrNull
+                        | LazyKind::ErrorOf,
+                    ) => 1,
                     // Hence nothing that reads an operand leaves its body.
                     Kind::Lazy(LazyKind::WithOperands | LazyKind::Operand) => 0,
                 },

@@ -14,7 +14,7 @@ use planner::plans::CreateDataflowPlan;
 use planner::statement::definition::declared::index_form;
 use repr::error::Result;
 use repr::{GlobalId, Notice, SqlError, SqlState};
-use session::registry::CancelHandle;
+use session::Attempt;
 use session::statement::subscription::dependencies::has_other_fields;
 use state::command::CatalogOp;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,9 +39,9 @@ impl Change {
         catalog: &Catalog,
         create: &CreateDataflowPlan,
         retain_us: Option<u64>,
-        cancel: &CancelHandle,
+        attempt: &Attempt<'_>,
     ) -> Result<Change> {
-        let maker = PlanOptions::new(cancel);
+        let maker = PlanOptions::new(attempt);
         let (item, mir) = (create.item.clone(), create.mir.clone());
         let view = plan_materialized_view(catalog, item, mir, create.desc.types.clone(), &maker)?;
         let updated = |op| match op {

@@ -4,11 +4,12 @@
 use catalog::Catalog;
 use optimizer::optimize::{
     CatalogOracle, Definitions, Execution, SelectExec, SelectOptions, SelectPath, optimize_select,
-    reads_time, select_size,
+    select_size,
 };
 use plan::scalar::Unmaterializable;
 use plan::{Finishing, Mir, ScalarExpr};
 use planner::Plan;
+use planner::mir::time::reads_time;
 use planner::plans::{
     ConflictPlan, Effect, QueryPlan, RecursionPlan, Returning, SelectPlan, WritePlan, WrittenPlan,
 };

@@ -8,6 +8,7 @@ use repr::error::Result;
 use repr::{ClusterId, GlobalId, ShardId, Timestamp};
 use session::adapter::read_point::ReadPoint;
 use session::statement::values::StatementValues;
+use state::State;
 use std::collections::BTreeSet;
 
 /// The query of a subscription.
@@ -52,12 +53,13 @@ impl Planned {
 
 impl Query {
     /// Plans it for the statement that begins the subscription.
-    pub fn plan(self, values: &StatementValues<'_>) -> Result<Planned> {
+    pub fn plan(self, values: &StatementValues<'_>, state: &State) -> Result<Planned> {
+        let shard_rows = |id| state.shard_rows(id);
         self.plan_with(values.view.catalog, &|query| {
             let definitions = ViewDefinitions::of(values, query.any_time);
             let check = plan_check(values.cancel);
             let mut oracle = CatalogOracle::new(values.view.catalog, &definitions);
-            oracle.check = &check;
+            (oracle.check, oracle.shard_rows) = (&check, &shard_rows);
             oracle.built = Some(values.built);
             query.optimize(oracle)
         })

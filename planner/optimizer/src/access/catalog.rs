@@ -111,6 +111,11 @@ pub trait OptimizerCatalog {
     /// The base shards that the relation is computed from, transitively.
     fn shards(&self, id: GlobalId) -> BTreeSet<ShardId>;
 
+    /// The rows of the largest table that the relation is computed from, or 0 if that is unknown.
+    fn rows(&self, _id: GlobalId) -> u64 {
+        0
+    }
+
     /// Whether this is a relation of the system, which only the interpreter can read.
     fn is_builtin(&self, id: GlobalId) -> bool;
 
@@ -168,6 +173,8 @@ pub struct CatalogOracle<'a> {
     /// Indexes that do not exist but count, each with its relation: to see what they would change.
     pub assumed: Vec<(GlobalId, Arrangement)>,
     pub check: Check<'a>,
+    /// The current number of rows in a shard, or 0 if it is unknown.
+    pub shard_rows: &'a dyn Fn(ShardId) -> u64,
     /// The queries that were planned so far: one statement may read a view many times.
     queries: RefCell<BTreeMap<GlobalId, Result<Arc<Mir>, SqlError>>>,
 }
@@ -184,6 +191,7 @@ impl<'a> CatalogOracle<'a> {
             is_for_stored_plan: false,
             assumed: vec![],
             check: &|| Ok(()),
+            shard_rows: &|_| 0,
             queries: RefCell::default(),
         }
     }
@@ -467,6 +475,14 @@ impl OptimizerCatalog for CatalogOracle<'_> {
         }
     }
 
+    fn rows(&self, id: GlobalId) -> u64 {
+        self.shards(id)
+            .into_iter()
+            .map(self.shard_rows)
+            .max()
+            .unwrap_or(0)
+    }
+
     fn is_builtin(&self, id: GlobalId) -> bool {
         id.is_system()
     }
@@ -528,6 +544,10 @@ impl OptimizerCatalog for CreatedBefore<'_> {
 
     fn shards(&self, id: GlobalId) -> BTreeSet<ShardId> {
         self.catalog.shards(id)
+    }
+
+    fn rows(&self, id: GlobalId) -> u64 {
+        self.catalog.rows(id)
     }
 
     fn is_builtin(&self, id: GlobalId) -> bool {

@@ -12,6 +12,7 @@ use crate::optimize::select::{SelectExec, SelectPath};
 use plan::lir::{Dataflow, Node, dataflow_exprs_mut};
 use plan::scalar::EvalCtx;
 use plan::{Finishing, Mfp, Mir};
+use planner::mir::time::reads_time;
 use repr::{ClusterId, Diff, FormatCtx, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
 use std::sync::Arc;
 
@@ -147,15 +148,6 @@ impl BoundSelect {
             }
         }
     }
-}
-
-/// Whether the plan asks for the time of the read.
-pub fn reads_time(mir: &Mir) -> bool {
-    let mut found = false;
-    mir.visit(&mut |node| {
-        planner::mir::visit_scalars(node, &mut |e| found |= e.contains_mz_now());
-    });
-    found
 }
 
 /// A block without parameters and `mz_now()`.

@@ -3,13 +3,13 @@
 use crate::access::catalog::{CreatedBefore, OptimizerCatalog};
 use crate::access::lookup::LookupKeys;
 use crate::lower_lir::{Imports, Time, canonical_as, canonical_key, lower};
-use crate::transform::Zone;
 use crate::transform::fixpoints::fixpoints;
 use crate::transform::inline_views::{KeepViews, inline_views};
 use crate::transform::join_implementation::join_implementation;
-use crate::transform::pipeline::optimize_maintained;
+use crate::transform::pipeline::{Optimized, optimize_maintained};
 use crate::transform::range_joins::range_joins;
 use crate::transform::temporal::temporal_filters;
+use crate::transform::{Maintenance, Zone};
 use plan::guard::without_panic;
 use plan::lir::{Dataflow, Export, ExportKind, Node, nests_within_limit};
 use plan::mir::Id;
@@ -97,7 +97,7 @@ fn plan_dataflow(
     };
     let export = &export.at_level(catalog.level())?;
     let (mir, inlined) = inline_views(mir, catalog, KeepViews::In { cluster })?;
-    let optimized = optimize_maintained(mir, catalog.level(), export.zone(), || catalog.check())?;
+    let optimized = rewritten(mir, export.zone(), catalog)?;
     let (keys, mir) = (optimized.keys(), optimized.mir);
     if let Some(id) = mir
         .depends_on()
@@ -121,6 +121,20 @@ fn plan_dataflow(
     let mut exec = build(name.to_owned(), mir, export, catalog, cluster, keys)?;
     exec.depends_on.extend(inlined);
     Ok(exec)
+}
+
+/// Applies the rewrites for a maintained plan.
+pub(crate) fn rewritten(
+    mir: Mir,
+    zone: Zone,
+    catalog: &dyn OptimizerCatalog,
+) -> Result<Optimized, SqlError> {
+    let maintenance = Maintenance {
+        level: catalog.level(),
+        zone,
+        rows: &|id| catalog.rows(id),
+    };
+    optimize_maintained(mir, &maintenance, || catalog.check())
 }
 
 /// The collections that can be imported in one CLUSTER.
@@ -162,7 +176,7 @@ pub(crate) fn build(
         fixpoints(&mut mir)?;
     }
     if export.time() == Time::Moving && catalog.level() >= Level(2) {
-        temporal_filters(&mut mir, export.zone())?;
+        temporal_filters(&mut mir, export.zone(), catalog.level())?;
     }
     let mir = implement_joins(mir, &imports, export.time() == Time::Moving)?;
     catalog.check()?;

@@ -2,11 +2,11 @@
 
 use crate::access::catalog::OptimizerCatalog;
 use crate::access::lookup::{KeyColumn, LookupKeys};
-use crate::optimize::dataflow::implemented;
+use crate::optimize::dataflow::{implemented, rewritten};
 use crate::optimize::select::{SelectExec, SelectPath};
 use crate::transform::Zone;
 use crate::transform::inline_views::{KeepViews, inline_views};
-use crate::transform::pipeline::{optimize_maintained, optimize_while};
+use crate::transform::pipeline::optimize_while;
 use plan::explain::{Names, PlanText, explain_mir, explain_node, explain_scalars};
 use plan::lir::Node;
 use plan::mir::Id;
@@ -28,7 +28,7 @@ pub fn explain_optimized(
 ) -> Result<String, SqlError> {
     let (mir, _) = inline_views(mir, catalog, KeepViews::Everything { cluster })?;
     let mir = match maintained {
-        Some(zone) => optimize_maintained(mir, catalog.level(), zone, || catalog.check())?.mir,
+        Some(zone) => rewritten(mir, zone, catalog)?.mir,
         None => optimize_while(mir, || catalog.check())?,
     };
     let mir = implemented(mir, catalog, cluster, maintained.is_some())?;

@@ -8,6 +8,7 @@ use crate::optimize::{
     CatalogOracle, Definitions, Execution, ExportSpec, SelectOptions, Zone, explain_optimized,
     explain_physical, optimize_dataflow, optimize_select,
 };
+use crate::transform::Maintenance;
 use crate::transform::dependent_joins::dependent_joins;
 use crate::transform::fuse::fuse;
 use crate::transform::inline_lets::unique_locals;
@@ -31,7 +32,7 @@ use repr::{
     ClusterId, ColumnType, DatabaseId, GlobalId, Level, RoleId, SchemaId, ShardId, SqlError,
     SqlType,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::sync::Arc;
 use syntax::error::unsupported_feature;
@@ -41,6 +42,8 @@ const CLUSTER: ClusterId = ClusterId(1);
 
 struct Runner {
     catalog: Catalog,
+    /// The sizes of tables.
+    rows: BTreeMap<GlobalId, u64>,
 }
 
 /// Plans the SQL that the catalog keeps.
@@ -200,7 +203,10 @@ impl Runner {
             replicas: vec![],
         };
         catalog.clusters.insert(CLUSTER, Arc::new(cluster));
-        Runner { catalog }
+        Runner {
+            catalog,
+            rows: BTreeMap::new(),
+        }
     }
 
     fn add(&mut self, name: &str, depends_on: BTreeSet<GlobalId>, kind: ItemKind) -> GlobalId {
@@ -275,6 +281,8 @@ impl Runner {
                 });
             }
         }
+        let rows = args.take_key("rows").map_or(Ok(0), str::parse)?;
+        self.rows.insert(GlobalId(self.catalog.next_id), rows);
         args.reject_next()?;
         let shard = ShardId(self.catalog.next_id);
         self.add(
@@ -446,7 +454,7 @@ impl Runner {
         )?;
         let text = |mir: &Mir| explain_mir(mir, &CatalogNames(&self.catalog));
         if MAINTAINED.iter().any(|(name, _)| *name == rule) {
-            let mut steps = maintained_steps(mir, Zone::Utc).into_iter();
+            let mut steps = maintained_steps(mir, &self.rows).into_iter();
             let step = steps.rfind(|(name, _)| *name == rule);
             let (_, after) = step.ok_or_else(|| format!("{rule} changes nothing"))?;
             return Ok(text(&after));
@@ -466,20 +474,25 @@ impl Runner {
     /// rules SQL: the rewrites for maintained plans that change this one.
     fn rules(&self, sql: &str) -> Result<String, Box<dyn Error>> {
         let (mir, _) = plan_definition(&self.catalog, sql)?;
-        let steps = maintained_steps(mir, Zone::Utc);
+        let steps = maintained_steps(mir, &self.rows);
         let names: Vec<&str> = steps.iter().map(|(name, _)| *name).collect();
         Ok(format!("[{}]\n", names.join(", ")))
     }
 }
 
 /// The rewrites for maintained plans that change this one, each with the plan after it.
-fn maintained_steps(mut mir: Mir, zone: Zone) -> Vec<(&'static str, Mir)> {
+fn maintained_steps(mut mir: Mir, rows: &BTreeMap<GlobalId, u64>) -> Vec<(&'static str, Mir)> {
+    let maintenance = Maintenance {
+        level: Level::NEWEST,
+        zone: Zone::Utc,
+        rows: &|id| rows.get(&id).copied().unwrap_or(0),
+    };
     let settled = |mir| logical(mir, &|| Ok::<(), SqlError>(())).unwrap();
     unique_locals(&mut mir, &mut 0);
     mir = settled(dependent_joins(mir));
     let mut steps = vec![];
     for (name, rewrite) in MAINTAINED {
-        if let Some(changed) = changed_by(*rewrite, &mir, zone) {
+        if let Some(changed) = changed_by(*rewrite, &mir, &maintenance) {
             mir = settled(changed);
             steps.push((*name, fuse(mir.clone())));
         }

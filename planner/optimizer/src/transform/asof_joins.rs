@@ -24,21 +24,25 @@
 //!
 //! A `max` or `min` of the compared value needs only the first row, too. So does EXISTS.
 //!
-//! The comparison may cast the sorted value, as that of a date with a timestamp does. The partners
-//! are still a suffix if the cast never decreases.
+//! The comparison may be of a function of the sorted value, such as `b.ts + '1 s'`. The partners are
+//! still a suffix if that function never decreases. Rows for which it fails are in partitions of
+//! their own and have no `next`, so the join raises their errors as before.
 //!
 //! # Where it must not be applied
 //!
 //! With any other condition between the sides, which might drop the nearest row and keep a farther
-//! one. A bound on the far end, as in `b.ts > a.ts - 10`, cannot do that. Nor if the right value
-//! can fail, because the window computes it for rows without a partner. It does not pay if the left
+//! one. A bound on the far end, as in `b.ts > a.ts - 10`, cannot do that. It does not pay if the left
 //! side would be a cross product, or if a left row has at most one partner anyway.
 
+mod monotone;
+
 use crate::mir_mfp::MirMfp;
-use crate::transform::comparisons::{CANDIDATES_MAX, Inequality, inequalities, with_conjuncts};
+use crate::transform::comparisons::{CANDIDATES_MAX, Inequality, inequalities, normalized};
 use crate::transform::facts::is_negated;
 use crate::transform::join_cut::{SplitJoin, UnsplitJoin, components};
-use crate::transform::scalars::{call, parts, place, unwidened};
+use crate::transform::scalars::{call, error_of, or_null, place, unwidened};
+use crate::transform::{Zone, rewrite_outside_recursions};
+use monotone::{follows_order, rises_with};
 use plan::mir::{ColumnOrder, JoinImplementation};
 use plan::window::{Bound, Frame, FrameUnits, Operand};
 use plan::{AggregateExpr, AggregateFunc, Mir, ScalarExpr, WindowExpr, WindowFunc};
@@ -48,17 +52,17 @@ use repr::{Datum, SqlType};
 /// The most rows that may be wanted for a left row. A new right row changes that many ranges.
 const ROWS_MAX: u16 = 1000;
 
-pub fn asof_joins(mir: &mut Mir) {
+pub fn asof_joins(mir: &mut Mir, zone: Zone) {
     // The loop of a recursion has neither windows nor range joins.
-    if matches!(mir, Mir::Recursive { .. }) {
-        return;
-    }
-    mir.children_mut().into_iter().for_each(asof_joins);
-    match narrowed_input(mir) {
-        Some((narrowed, true)) => *mir = narrowed,
-        Some((narrowed, false)) => *mir.children_mut()[0] = narrowed,
-        None => {}
-    }
+    rewrite_outside_recursions(mir, &mut |node| {
+        let (narrowed, is_result) = narrowed_input(node, zone)?;
+        if is_result {
+            return Some(narrowed);
+        }
+        let mut node = node.clone();
+        *node.children_mut()[0] = narrowed;
+        Some(node)
+    });
 }
 
 /// The input rows that a TopK or a Reduce needs: the first rows of each group.
@@ -141,13 +145,13 @@ fn order_by(column: usize, desc: bool) -> ColumnOrder {
 
 /// The input of a TopK or a Reduce without the pairs that it does not need, and whether that is the
 /// node's output.
-fn narrowed_input(node: &Mir) -> Option<(Mir, bool)> {
+fn narrowed_input(node: &Mir, zone: Zone) -> Option<(Mir, bool)> {
     let (Mir::TopK { input, .. } | Mir::Reduce { input, .. }) = node else {
         return None;
     };
     let inner = filtered_join(input)?;
     let join = UnsplitJoin::of(inner).filter(|_| !inner.children().into_iter().any(is_negated))?;
-    let block = with_conjuncts(MirMfp::extract((**input).clone()).0);
+    let block = normalized(MirMfp::extract((**input).clone()).0, &inner.types());
     let grouped = join.read_by(&FirstRows::of(node, &block)?.group);
     // One group costs no more than one left row.
     if grouped == 0 {
@@ -163,7 +167,7 @@ fn narrowed_input(node: &Mir) -> Option<(Mir, bool)> {
         if components(left, &join.edges()) > 1 || cut.has_unique_key(1) {
             return None;
         }
-        nearest_pairs(FirstRows::of(node, &cut.block)?, cut)
+        nearest_pairs(FirstRows::of(node, &cut.block)?, cut, zone)
     })
 }
 
@@ -178,24 +182,24 @@ fn filtered_join(mut mir: &Mir) -> Option<&Mir> {
     is_filtered.then_some(mir)
 }
 
-fn nearest_pairs(mut first: FirstRows, mut cut: SplitJoin) -> Option<(Mir, bool)> {
+fn nearest_pairs(mut first: FirstRows, mut cut: SplitJoin, zone: Zone) -> Option<(Mir, bool)> {
     let (left_arity, types) = (cut.sides[0].arity(), cut.types());
     let is_left = |e: &ScalarExpr| e.support().iter().all(|c| *c < left_arity);
     // Expressions over the left side are the same for all partners of a left row.
     first.order.retain(|(e, _)| !is_left(e));
     first.ties.retain(|e| !is_left(e));
-    let (near, right) = near_bound(&first, &cut)?;
+    let (near, right) = near_bound(&first, &cut, zone)?;
     let (value, desc) = (&near.operands[right], right == 0);
-    if expr::can_error(value) {
-        return None;
-    }
-    // A cast may make different values equal, so the window cannot sort by its result.
+    // A function may make different values equal, so the window cannot sort by its result.
     let sorted = first.order.first().map(|(sorted, _)| sorted);
-    let sorted = sorted.filter(|sorted| unwidened(sorted) != unwidened(value));
+    let sorted = sorted
+        .filter(|sorted| unwidened(sorted) != unwidened(value) && rises_with(value, sorted, zone));
     let sorted = sorted.unwrap_or(value).clone();
 
     let is_sortable = |e: &ScalarExpr| {
-        !expr::can_error(e) && !e.contains_mz_now() && e.support().iter().all(|c| *c >= left_arity)
+        (!expr::can_error(e) || e == value || *e == sorted)
+            && !e.contains_mz_now()
+            && e.support().iter().all(|c| *c >= left_arity)
     };
     let mut sorted_by = first.order.iter().map(|(e, _)| e).chain(&first.ties);
     // An aggregate has its own rule for equal values such as 1.0 and 1.00.
@@ -229,7 +233,7 @@ fn nearest_pairs(mut first: FirstRows, mut cut: SplitJoin) -> Option<(Mir, bool)
 
 /// The inequality that the first rows are nearest to, and which operand is the right side's. `None`
 /// unless all other predicates bound the same value from the other end.
-fn near_bound(first: &FirstRows, cut: &SplitJoin) -> Option<(Inequality, usize)> {
+fn near_bound(first: &FirstRows, cut: &SplitJoin, zone: Zone) -> Option<(Inequality, usize)> {
     let mut bounds = vec![];
     for inequality in inequalities(&cut.block.predicates, &cut.types()) {
         let right = 1 - inequality.left_operand(cut.sides[0].arity())?;
@@ -238,33 +242,17 @@ fn near_bound(first: &FirstRows, cut: &SplitJoin) -> Option<(Inequality, usize)>
     if bounds.len() != cut.block.predicates.len() {
         return None;
     }
-    let Some((sorted, term)) = first.order.first() else {
+    let Some((_, term)) = first.order.first() else {
         return bounds
             .pop()
             .filter(|_| bounds.is_empty() && first.ties.is_empty());
     };
-    let bounds_sorted =
-        |(bound, right): &(Inequality, usize)| rises_with(&bound.operands[*right], sorted);
+    let bounds_sorted = |(bound, right): &(Inequality, usize)| {
+        follows_order(&bound.operands[*right], &first.order, &cut.types(), zone)
+    };
     let are_all_bounds = bounds.iter().all(bounds_sorted);
     bounds.retain(|(_, right)| (*right == 0) == term.desc);
     bounds.pop().filter(|_| bounds.is_empty() && are_all_bounds)
-}
-
-/// Whether `value` is `sorted`, or a cast of it that never decreases and is NULL only for NULL.
-fn rises_with(value: &ScalarExpr, sorted: &ScalarExpr) -> bool {
-    const MONOTONIC: [&str; 5] = [
-        "date_among_timestamps",
-        "date_among_instants",
-        "cast_int2_to_float8",
-        "cast_int4_to_float8",
-        "cast_int8_to_float8",
-    ];
-    let (value, sorted) = (unwidened(value), unwidened(sorted));
-    let is_cast = matches!(
-        parts(value),
-        Some((name, [inner])) if MONOTONIC.contains(&name) && unwidened(inner) == sorted
-    );
-    value == sorted || is_cast
 }
 
 /// The right side with one more column: the value that is `count` places nearer the front.
@@ -282,7 +270,10 @@ fn with_next(
         e
     };
     let mut columns: Vec<ScalarExpr> = vec![];
-    let mut place = |e: ScalarExpr| place(&mut columns, e);
+    let mut place = |e: ScalarExpr| {
+        let ty = e.typ(&types).ty;
+        place(&mut columns, or_null(e, ty))
+    };
     // A window breaks ties by the whole row, so these come first.
     for tie in &first.ties {
         place(localized(tie));
@@ -298,7 +289,16 @@ fn with_next(
             key.clone()
         })
     });
-    let partition_key = partition_key.collect();
+    let mut partition_key = Vec::from_iter(partition_key);
+    let mut has_partners = expr::is_not_null(localized(value));
+    if expr::can_error(value) {
+        partition_key.push(place(error_of(localized(value))));
+        has_partners = call(
+            "is_not_false",
+            vec![or_null(has_partners, SqlType::Bool)],
+            SqlType::Bool,
+        );
+    }
     let value_column = place(localized(value));
     let sorted_column = place(localized(sorted));
     let later_terms = first.order.iter().skip(1).map(|(e, term)| ColumnOrder {
@@ -311,7 +311,7 @@ fn with_next(
     outputs.push(columns.len());
 
     let mut below = MirMfp::identity(types.len());
-    below.filter(vec![expr::is_not_null(localized(value))]);
+    below.filter(vec![has_partners]);
     let mapped: Vec<usize> = (types.len()..types.len() + columns.len()).collect();
     below.map(columns);
     below.project(&mapped);

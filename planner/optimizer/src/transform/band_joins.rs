@@ -30,7 +30,7 @@
 
 mod bounds;
 
-use crate::transform::Zone;
+use crate::transform::Maintenance;
 use crate::transform::filtered_join::{FilteredJoin, Side, rewrite_joins};
 use crate::transform::scalars::{call, int8, numeric, parts};
 use bounds::{Bound, bounds};
@@ -40,6 +40,8 @@ use repr::{Numeric, SqlType};
 
 /// Bands of one input that repeat its rows: each doubles them.
 const BANDS_PER_INPUT_MAX: usize = 2;
+/// An input is much smaller than another if that has more than this many times its rows.
+const SMALLER_FACTOR: u64 = 4;
 
 /// `probe + low <= value <= probe + high`.
 struct Band {
@@ -49,10 +51,10 @@ struct Band {
     high: Numeric,
 }
 
-pub fn band_joins(mir: &mut Mir, zone: Zone) {
+pub fn band_joins(mir: &mut Mir, maintenance: &Maintenance<'_>) {
     rewrite_joins(mir, |mut join| {
         let mut bands_of = vec![0; join.inputs.len()];
-        for band in bands(&join, zone) {
+        for band in bands(&join, maintenance) {
             let repeated = band.probe.input;
             if bands_of[repeated] < BANDS_PER_INPUT_MAX && add_key(&mut join, band).is_some() {
                 bands_of[repeated] += 1;
@@ -62,12 +64,22 @@ pub fn band_joins(mir: &mut Mir, zone: Zone) {
     });
 }
 
-/// One band for each pair of values that bound each other. The probe is the value to which the
-/// query adds constants.
-fn bands(join: &FilteredJoin, zone: Zone) -> Vec<Band> {
-    let mut bounds = bounds(&join.predicates, zone);
+/// One band for each pair of values that bound each other. The probe is the value of a much smaller
+/// input, or else the one to which the query adds constants.
+fn bands(join: &FilteredJoin, maintenance: &Maintenance<'_>) -> Vec<Band> {
+    let mut bounds = bounds(&join.predicates, maintenance.zone);
+    let rows = |e: &ScalarExpr| {
+        join.side(e)
+            .map_or(0, |side| maintenance.rows_below(&join.inputs[side.input]))
+    };
     // The tightest come first.
     bounds.sort_by_key(|bound| bound.gap);
+    let as_probe = |bound: &Bound| {
+        (
+            rows(&bound.greater) < rows(&bound.lesser) / SMALLER_FACTOR,
+            bound.shifted_side,
+        )
+    };
     let mut bands = vec![];
     while !bounds.is_empty() {
         let first = bounds.remove(0);
@@ -76,7 +88,7 @@ fn bands(join: &FilteredJoin, zone: Zone) -> Vec<Band> {
         let second = bounds.iter().find(|b| is_opposite(b)).cloned();
         bounds.retain(|b| !is_opposite(b) && !is_parallel(b));
         let Some(second) = second else { continue };
-        let (upper, lower) = if first.shifted_side >= second.shifted_side {
+        let (upper, lower) = if as_probe(&first) >= as_probe(&second) {
             (first, second)
         } else {
             (second, first)

@@ -5,6 +5,10 @@
 //! b.until IS NULL OR a.x < b.until  a.x is less than b.until, which is open: NULL is no bound
 //! ```
 
+mod normal_form;
+
+pub use normal_form::normalized;
+
 use crate::mir_mfp::MirMfp;
 use crate::transform::scalars::{parts, unwidened};
 use plan::ScalarExpr;

@@ -17,23 +17,26 @@
 //! their partial results can stand for them. `carry` takes that row through the operators up to
 //! the Reduce, those of outer joins included. `combine` says how each aggregate is split.
 //!
+//! Keys and arguments are now evaluated for rows that the join drops, which must raise no error. So
+//! the error of an expression is one more key of the groups, and is raised where its value is read.
+//!
 //! # Where it must not be applied
 //!
 //! * To DISTINCT aggregates, lists and order statistics, which cannot be combined from parts.
-//! * If a key or an argument can fail: it would be evaluated for rows that the join drops.
 //! * If equal values of a key can differ (1.0 and 1.00), because grouping keeps only one of them.
-//! * Where groups are likely to be small, so that their state is wasted. There are no statistics;
-//!   [`Partial::pays`] goes by keys.
+//! * Where groups are likely to be small, so that their state is wasted. [`Partial::pays`] goes by
+//!   keys. `late_dimensions` goes by the sizes of tables.
 
 mod carry;
 mod combine;
 mod partial;
+mod polynomial;
 
 use crate::transform::cse::hoist;
 use crate::transform::inline_lets::{bind, unused_local};
 use carry::{carry, reaches};
 use combine::combine;
-pub use combine::{Split, reduce_as};
+pub use combine::{Split, combined, first_step};
 use partial::Partial;
 use plan::mir::Id;
 use plan::{AggregateExpr, Mir, ScalarExpr};
@@ -62,15 +65,13 @@ fn rewrite(node: &Mir, local: u64) -> Option<Mir> {
     else {
         return None;
     };
-    if aggregates.is_empty() || aggregates.iter().any(|a| Split::of(a).is_none()) {
+    if aggregates.iter().any(|a| Split::of(a).is_none()) {
         return None;
     }
     let mut bindings = vec![];
     let input = hoist((**input).clone(), &mut bindings);
     let attempt = |(source, column): (Id, Option<usize>)| {
         let mut partial = Partial::new(source, local);
-        // The first pass finds the columns of the partial results; the second knows them all.
-        over_partial(&input, column, group_key, aggregates, &mut partial)?;
         let reduce = over_partial(&input, column, group_key, aggregates, &mut partial)?;
         partial.pays().then_some((partial, reduce))
     };
@@ -78,6 +79,22 @@ fn rewrite(node: &Mir, local: u64) -> Option<Mir> {
     let (partial, reduce) = attempts.min_by_key(|(partial, _)| partial.key_count())?;
     bindings.push((local, partial.reduce()?));
     Some(bind(bindings, reduce))
+}
+
+/// Aggregates the binding `source` before it is joined in `input`. Returns its partial results, and
+/// the Reduce that reads them as the binding `local`.
+pub fn aggregate_early(
+    source: u64,
+    local: u64,
+    input: &Mir,
+    group_key: &[ScalarExpr],
+    aggregates: &[AggregateExpr],
+) -> Option<[Mir; 2]> {
+    let mut partial = Partial::new(Id::Local(source), local);
+    let total = over_partial(input, None, group_key, aggregates, &mut partial)?;
+    partial
+        .may_have_large_groups()
+        .then_some([partial.reduce()?, total])
 }
 
 /// The relations that arguments come from, each with a column of `input` that leads to it. If the
@@ -108,6 +125,12 @@ fn over_partial(
     aggregates: &[AggregateExpr],
     partial: &mut Partial,
 ) -> Option<Mir> {
-    let carried = carry(input, column, partial)?;
-    combine(carried, &input.types(), group_key, aggregates, partial)
+    let types = input.types();
+    let mut pass = || {
+        let carried = carry(input, column, partial)?;
+        combine(carried, &types, group_key, aggregates, partial)
+    };
+    // The first pass finds the columns of the partial results; the second knows them all.
+    pass()?;
+    pass()
 }

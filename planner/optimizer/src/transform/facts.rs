@@ -4,7 +4,7 @@
 //! are conservative: a column that is not reported may still be constant. Equal does not mean
 //! identical (1.0 and 1.00); see [`equal_is_identical`].
 
-use crate::mir_mfp::MirMfp;
+use crate::mir_mfp::{MirMfp, below_block};
 use plan::mir::Id;
 use plan::{Mir, ScalarExpr};
 use planner::mir::expr;
@@ -111,26 +111,16 @@ pub fn equal_is_identical(ty: &SqlType) -> bool {
 
 /// The base relation that a chain of Maps, Filters and Projects reads, with the block over it.
 pub fn base_relation(mir: &Mir) -> Option<(repr::GlobalId, MirMfp)> {
-    let mut inner = mir;
-    loop {
-        match inner {
-            Mir::Map { input, .. } | Mir::Filter { input, .. } | Mir::Project { input, .. } => {
-                inner = input
-            }
-            Mir::Get {
-                id: Id::Global(id), ..
-            } => return Some((*id, MirMfp::extract(mir.clone()).0)),
-            _ => return None,
-        }
-    }
+    let Mir::Get {
+        id: Id::Global(id), ..
+    } = below_block(mir)
+    else {
+        return None;
+    };
+    Some((*id, MirMfp::extract(mir.clone()).0))
 }
 
 /// Whether the plan is a Negate, or Maps, Filters and Projects over one.
 pub fn is_negated(mir: &Mir) -> bool {
-    match mir {
-        Mir::Map { input, .. } | Mir::Filter { input, .. } | Mir::Project { input, .. } => {
-            is_negated(input)
-        }
-        other => matches!(other, Mir::Negate { .. }),
-    }
+    matches!(below_block(mir), Mir::Negate { .. })
 }

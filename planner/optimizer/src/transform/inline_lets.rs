@@ -127,6 +127,11 @@ pub fn unused_local(mir: &Mir) -> u64 {
     next
 }
 
+/// Whether the node reads the binding `id`.
+pub fn is_local(node: &Mir, id: u64) -> bool {
+    matches!(node, Mir::Get { id: Id::Local(local), .. } if *local == id)
+}
+
 /// A read of the binding `id` of this value.
 pub fn get_local(id: u64, value: &Mir) -> Mir {
     Mir::Get {

@@ -32,6 +32,7 @@ pub struct UnsplitJoin<'a> {
 }
 
 /// A block over the join of two sides.
+#[derive(Clone)]
 pub struct SplitJoin {
     pub sides: [Mir; 2],
     /// Equal expressions, each over the columns of its own side.
@@ -193,6 +194,21 @@ impl SplitJoin {
     /// Whether a row of the other side has at most one partner in this one.
     pub fn has_unique_key(&self, side: usize) -> bool {
         self.is_unique(side, self.keys.iter().map(|key| &key[side]))
+    }
+
+    /// The rows of the left side whose key occurs in the right one. The block is ignored.
+    pub fn into_semijoin(mut self) -> Mir {
+        let (arity, width) = (self.sides[0].arity(), self.keys.len());
+        let keys = self.keys.iter_mut().enumerate();
+        let keys = keys.map(|(c, [_, key])| std::mem::replace(key, ScalarExpr::Column(c)));
+        self.sides[1] = Mir::Reduce {
+            input: Box::new(self.sides[1].take()),
+            group_key: keys.collect(),
+            aggregates: vec![],
+        };
+        self.block = MirMfp::identity(arity + width);
+        self.block.projection.truncate(arity);
+        self.into_mir(JoinImplementation::Unimplemented)
     }
 
     /// Each equivalence class of the join has the left side's member, then the right side's.

@@ -16,7 +16,7 @@
 //! between them are too large to substitute. The result has no implementation, so this must run
 //! after `dependent_joins` and before `join_implementation`.
 
-use crate::mir_mfp::MirMfp;
+use crate::mir_mfp::{MirMfp, below_block};
 use plan::mir::JoinImplementation;
 use plan::{Mir, ScalarExpr};
 use planner::mir::expr;
@@ -34,13 +34,7 @@ pub fn join_fusion(mir: &mut Mir) {
 }
 
 fn is_join_below_block(mir: &Mir) -> bool {
-    match mir {
-        Mir::Join { .. } => true,
-        Mir::Map { input, .. } | Mir::Filter { input, .. } | Mir::Project { input, .. } => {
-            is_join_below_block(input)
-        }
-        _ => false,
-    }
+    matches!(below_block(mir), Mir::Join { .. })
 }
 
 /// One row without columns: neutral in a join.

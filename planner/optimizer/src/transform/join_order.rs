@@ -5,7 +5,7 @@
 //! memory, plus a large penalty for each cross product. Small joins are searched by dynamic
 //! programming over sets of inputs, larger ones greedily.
 //!
-//! There are no statistics: a plan depends only on the catalog. Sizes are estimated from unique
+//! Views are often created before their tables have rows, so sizes are estimated from unique
 //! keys. An input that is joined to another one's unique key is taken to reference it and to be ten
 //! times as large. Each filter has a fixed selectivity.
 //!

@@ -15,13 +15,13 @@
 //! window is computed from a plain column, or a pane has a single row.
 
 use crate::mir_mfp::MirMfp;
-use crate::transform::eager_aggregation::{Split, reduce_as};
+use crate::transform::eager_aggregation::{combined, first_step};
 use crate::transform::facts::equal_is_identical;
 use crate::transform::join_fusion::join;
-use crate::transform::scalars::{place, to_numeric};
-use plan::agg::{AggregateFunc, TwoStep};
+use crate::transform::scalars::place;
+use crate::transform::temporal::is_continuous;
 use plan::scalar::func::Kind;
-use plan::{AggregateExpr, Mir, ScalarExpr};
+use plan::{Mir, ScalarExpr};
 use planner::mir::boxed;
 
 pub fn panes(mir: &mut Mir) {
@@ -57,12 +57,7 @@ fn rewrite(node: &Mir) -> Option<Mir> {
     let outer_keys: Vec<_> = outer_keys.collect::<Option<_>>()?;
     let partials = aggregates.iter().map(|aggregate| {
         let expr = keys.of_rows(&over_join(&aggregate.expr)?)?;
-        let two_step = TwoStep::of(&aggregate.func);
-        Some(AggregateExpr {
-            func: two_step.map_or_else(|| aggregate.func.clone(), AggregateFunc::Partial),
-            expr,
-            distinct: aggregate.distinct,
-        })
+        Some(first_step(aggregate, expr))
     });
     let partials = partials.collect::<Option<_>>()?;
     let (keys, types) = (keys.keys, rows.types());
@@ -132,7 +127,7 @@ impl PaneKeys {
             return Some(e);
         }
         if let Some(key) = self.of_rows(&e) {
-            if !is_whole_key && matches!(key, ScalarExpr::Column(_)) {
+            if !is_whole_key && matches!(key, ScalarExpr::Column(_)) || is_continuous(&key) {
                 return None;
             }
             let place = place(&mut self.keys, key);
@@ -148,20 +143,4 @@ impl PaneKeys {
         }
         Some(e)
     }
-}
-
-/// The Reduce over `input`, whose last columns are the partial results of `aggregates`.
-fn combined(input: Mir, group_key: Vec<ScalarExpr>, aggregates: &[AggregateExpr]) -> Option<Mir> {
-    let types = input.types();
-    let partials = (types.len() - aggregates.len()..types.len()).map(ScalarExpr::Column);
-    let totals = aggregates.iter().zip(partials).map(|(aggregate, partial)| {
-        let split = Split::of(aggregate)?;
-        let expr = match split {
-            Split::Sum => to_numeric(partial, &types)?,
-            Split::Count | Split::Idempotent(_) | Split::TwoStep(_) => partial,
-        };
-        Some(split.total(expr))
-    });
-    let totals = totals.collect::<Option<_>>()?;
-    Some(reduce_as(input, group_key, totals, aggregates))
 }

@@ -9,9 +9,9 @@
 //! to make updates cheap, which a query that runs once has no use for. Each runs once, and if it
 //! changes the plan, the logical rewrites follow again.
 //!
-//! A plan that reads no relation is only fused and folded.
+//! A plan whose rows never change is only fused and folded.
 
-use crate::transform::Zone;
+use crate::transform::Maintenance;
 use crate::transform::array_joins::array_joins;
 use crate::transform::asof_joins::asof_joins;
 use crate::transform::band_joins::band_joins;
@@ -23,19 +23,27 @@ use crate::transform::eager_aggregation::eager_aggregation;
 use crate::transform::equivalences::equivalences;
 use crate::transform::fold_constants::fold_constants;
 use crate::transform::fuse::fuse;
+use crate::transform::grouping_sets::grouping_sets;
 use crate::transform::inline_lets::{inline_lets, unique_locals};
 use crate::transform::join_fusion::join_fusion;
+use crate::transform::late_dimensions::late_dimensions;
 use crate::transform::left_join_chains::left_join_chains;
 use crate::transform::null_safe_joins::null_safe_joins;
 use crate::transform::or_joins::or_joins;
 use crate::transform::panes::panes;
+use crate::transform::partition_summaries::partition_summaries;
 use crate::transform::predicate_pushdown::predicate_pushdown;
+use crate::transform::rank_demand::rank_demand;
 use crate::transform::reduce_elision::reduce_elision;
 use crate::transform::share_aggregates::share_aggregates;
+use crate::transform::subquery_keys::{Joins, subquery_keys};
 use crate::transform::sum_scale::sum_scale;
+use crate::transform::time_pullup::time_pullup;
 use crate::transform::topk_elision::topk_elision;
 use crate::transform::union_cancel::union_cancel;
 use plan::Mir;
+use planner::mir::level::at_level;
+use planner::mir::time::reads_time;
 use repr::Level;
 use std::convert::Infallible;
 
@@ -70,10 +78,18 @@ pub const LOGICAL: &[(&str, Rewrite)] = &[
 ];
 
 /// One rewrite of a whole maintained plan.
-pub type MaintainedRewrite = fn(&mut Mir, Zone);
+pub type MaintainedRewrite = fn(&mut Mir, &Maintenance<'_>);
 
 /// The rewrites for maintained plans only.
 pub const MAINTAINED: &[(&str, MaintainedRewrite)] = &[
+    // Normal forms come first. They leave joins and aggregates for the other rewrites.
+    ("time_pullup", time_pullup),
+    ("partition_summaries", |mir, _| partition_summaries(mir)),
+    ("rank_demand", |mir, _| rank_demand(mir)),
+    ("subquery_keys", |mir, _| {
+        subquery_keys(mir, Joins::ManyToMany);
+    }),
+    ("grouping_sets", |mir, _| grouping_sets(mir)),
     ("panes", |mir, _| panes(mir)),
     // Early, because the others would find keys in the conditions on a constant.
     ("constant_joins", |mir, _| constant_joins(mir)),
@@ -81,8 +97,9 @@ pub const MAINTAINED: &[(&str, MaintainedRewrite)] = &[
     ("or_joins", |mir, _| or_joins(mir)),
     ("null_safe_joins", |mir, _| null_safe_joins(mir)),
     ("array_joins", |mir, _| array_joins(mir)),
-    ("asof_joins", |mir, _| asof_joins(mir)),
+    ("asof_joins", |mir, of| asof_joins(mir, of.zone)),
     ("band_joins", band_joins),
+    ("late_dimensions", late_dimensions),
     // The second time for a source that is itself an outer join.
     ("eager_aggregation", |mir, _| eager_aggregation(mir)),
     ("eager_aggregation", |mir, _| eager_aggregation(mir)),
@@ -90,7 +107,7 @@ pub const MAINTAINED: &[(&str, MaintainedRewrite)] = &[
     ("left_join_chains", |mir, _| left_join_chains(mir)),
 ];
 
-/// The level from which on [`MAINTAINED`] applies. Those rewrites use the newest functions.
+/// The level from which on [`MAINTAINED`] applies. Those rewrites use its operators.
 const MAINTAINED_SINCE: Level = Level(2);
 
 /// The rewrites that end the logical phase.
@@ -128,33 +145,39 @@ impl Optimized {
     }
 }
 
-/// As [`optimize_while`], for a plan that is maintained by nodes that understand `level`.
+/// As [`optimize_while`], for a maintained plan.
 pub fn optimize_maintained<E>(
     mir: Mir,
-    level: Level,
-    zone: Zone,
+    maintenance: &Maintenance<'_>,
     check: impl Fn() -> Result<(), E>,
 ) -> Result<Optimized, E> {
-    optimize_with(mir, (level >= MAINTAINED_SINCE).then_some(zone), &check)
+    optimize_with(
+        mir,
+        (maintenance.level >= MAINTAINED_SINCE).then_some(maintenance),
+        &check,
+    )
 }
 
 fn optimize_with<E>(
     mut mir: Mir,
-    maintained: Option<Zone>,
+    maintained: Option<&Maintenance<'_>>,
     check: &impl Fn() -> Result<(), E>,
 ) -> Result<Optimized, E> {
     let mut plain = None;
     unique_locals(&mut mir, &mut 0);
     mir = dependent_joins(mir);
-    if mir.depends_on().is_empty() {
+    if mir.depends_on().is_empty() && !(maintained.is_some() && reads_time(&mir)) {
         let mir = optimize_constant(mir);
         return Ok(Optimized { mir, plain });
     }
     mir = logical(mir, check)?;
-    if let Some(zone) = maintained {
+    if subquery_keys(&mut mir, Joins::CrossProducts) {
+        mir = logical(mir, check)?;
+    }
+    if let Some(maintenance) = maintained {
         for (_, rewrite) in MAINTAINED {
             check()?;
-            if let Some(changed) = changed_by(*rewrite, &mir, zone) {
+            if let Some(changed) = changed_by(*rewrite, &mir, maintenance) {
                 plain.get_or_insert(mir);
                 mir = logical(changed, check)?;
             }
@@ -177,11 +200,16 @@ fn finished<E>(mut mir: Mir, check: &impl Fn() -> Result<(), E>) -> Result<Mir, 
 
 /// The plan after a rewrite of [`MAINTAINED`], if that applies. These rewrites expect a fused plan,
 /// in which a Filter lies directly on its join or relation.
-pub(crate) fn changed_by(rewrite: MaintainedRewrite, mir: &Mir, zone: Zone) -> Option<Mir> {
+pub(crate) fn changed_by(
+    rewrite: MaintainedRewrite,
+    mir: &Mir,
+    maintenance: &Maintenance<'_>,
+) -> Option<Mir> {
     let before = fuse(mir.clone());
     let mut after = before.clone();
-    rewrite(&mut after, zone);
-    (after != before).then_some(after)
+    rewrite(&mut after, maintenance);
+    // The rewrite is left out if it needs a function that some nodes lack.
+    (after != before && at_level(&mut after, maintenance.level).is_ok()).then_some(after)
 }
 
 /// Repeats the rewrites of [`LOGICAL`] until nothing changes.

@@ -21,7 +21,7 @@
 use crate::mir_mfp::MirMfp;
 use crate::transform::band_joins::is_bucket;
 use crate::transform::comparisons::{
-    CANDIDATES_MAX, Inequality, best_two, inequalities, with_conjuncts,
+    CANDIDATES_MAX, Inequality, best_two, inequalities, normalized,
 };
 use crate::transform::join_cut::{InputSet, SplitJoin, UnsplitJoin, components};
 use plan::Mir;
@@ -44,7 +44,7 @@ pub fn range_joins(mir: Mir) -> Mir {
 
 fn best_cut(block: &MirMfp, node: &Mir) -> Option<SplitJoin> {
     let join = UnsplitJoin::of(node).filter(|_| !block.predicates.is_empty())?;
-    let block = with_conjuncts(block.clone());
+    let block = normalized(block.clone(), &node.types());
     let inequalities = inequalities(&block.predicates, &node.types());
     let by_keys = join.edges();
     let mut by_conditions = by_keys.clone();

@@ -12,7 +12,7 @@
 //! shows the canonical value, and the row may hold another. Only count, min, max and the boolean
 //! and bitwise aggregates are replaced; any other keeps the Reduce.
 
-use crate::mir_mfp::MirMfp;
+use crate::mir_mfp::select;
 use crate::transform::facts;
 use plan::agg::AggregateFunc;
 use plan::{AggregateExpr, Mir, ScalarExpr};
@@ -61,12 +61,10 @@ fn elide(node: &Mir) -> Option<Mir> {
     }
     let values: Option<Vec<ScalarExpr>> =
         aggregates.iter().map(|a| of_one_row(a, &types)).collect();
-    let arity = types.len();
-    let mut block = MirMfp::identity(arity);
-    block.map([group_key.clone(), values?].concat());
-    block.project(&(arity..arity + group_key.len() + aggregates.len()).collect::<Vec<_>>());
-    block.normalize();
-    Some(block.into_mir((**input).clone()))
+    Some(select(
+        (**input).clone(),
+        [group_key.clone(), values?].concat(),
+    ))
 }
 
 /// The aggregate's value over a group of one row, where that is easily said.

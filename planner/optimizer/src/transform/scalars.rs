@@ -1,6 +1,7 @@
 //! Expressions that several rewrites build or look for.
 
 use plan::{Func, ScalarExpr};
+use planner::mir::expr;
 use repr::{ColumnType, Datum, FormatCtx, Numeric, SqlType};
 
 /// A call of a function whose result, for these arguments, depends on no settings.
@@ -31,6 +32,25 @@ pub fn case(cond: ScalarExpr, then: ScalarExpr, els: ScalarExpr) -> ScalarExpr {
         then: Box::new(then),
         els: Box::new(els),
     }
+}
+
+/// The value, or NULL where it fails.
+pub fn or_null(e: ScalarExpr, ty: SqlType) -> ScalarExpr {
+    if expr::can_error(&e) {
+        call("or_null", vec![e], ty)
+    } else {
+        e
+    }
+}
+
+/// The error of the expression as a value, or NULL where it has none.
+pub fn error_of(e: ScalarExpr) -> ScalarExpr {
+    call("error_of", vec![e], SqlType::Bytea)
+}
+
+/// Raises `error`, a result of [`error_of`]. If that is NULL, it is the value.
+pub fn unless_failed(error: ScalarExpr, value: ScalarExpr, ty: SqlType) -> ScalarExpr {
+    call("unless_failed", vec![error, value], ty)
 }
 
 /// A join key that matches NULL with NULL: a record of NULL is not NULL.
@@ -76,6 +96,13 @@ pub fn as_number(e: &ScalarExpr) -> Option<Numeric> {
         Datum::Numeric(n) if n.is_finite() => Some(n),
         _ => None,
     }
+}
+
+/// The expression over the columns that follow `width` others.
+pub fn shifted(e: &ScalarExpr, width: usize) -> ScalarExpr {
+    let mut e = e.clone();
+    e.permute(&|c| c + width);
+    e
 }
 
 /// The position of `one`, which is appended if it is new.

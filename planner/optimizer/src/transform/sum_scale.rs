@@ -183,7 +183,8 @@ fn scale(expr: &ScalarExpr, columns: &[Scale]) -> Scale {
                 let sum = scale(a, columns)?.checked_add(scale(b, columns)?)?;
                 Some(sum.min(repr::numeric::SCALE_MAX))
             }
-            ("numeric_uminus" | "numeric_abs" | "relabel", [a]) => scale(a, columns),
+            ("numeric_uminus" | "numeric_abs" | "relabel" | "or_null", [a])
+            | ("unless_failed", [_, a]) => scale(a, columns),
             ("cast_int2_to_numeric" | "cast_int4_to_numeric" | "cast_int8_to_numeric", _) => {
                 Some(0)
             }

@@ -20,6 +20,9 @@
 //!                                                 FlatMap start in distinct (0, a, b)
 //! ```
 //!
+//! Columns, keys and arguments of aggregates are treated alike. The row is present in all periods,
+//! and the expression is evaluated for the start of the current one.
+//!
 //! # Why it is right
 //!
 //! The time occurs only in comparisons, and none of them changes within a period, so the condition
@@ -35,59 +38,245 @@
 mod clock;
 mod columns;
 mod comparison;
-mod saturating;
+mod periods;
 #[cfg(test)]
 mod tests;
 
+use crate::mir_mfp::select;
 use crate::transform::Zone;
-use clock::{HORIZON, mz_timestamp};
-use columns::{Columns, call, compare, when};
+use crate::transform::column_demand::column_demand;
+use crate::transform::equivalences::{offsets, single_input};
+use crate::transform::join_fusion::join;
+use columns::Columns;
 use comparison::Comparison;
+use periods::{BoundarySearch, RowErrors};
 use plan::scalar::Unmaterializable;
-use plan::{Mir, ScalarExpr, TableFunc};
-use planner::mir::boxed;
+use plan::{Mir, ScalarExpr};
 use planner::mir::expr::{self, filtered};
-use repr::{SqlError, SqlState, SqlType, Timestamp};
+use planner::mir::level::not_yet;
+use planner::mir::{boxed, visit_scalars_mut};
+use repr::{Level, SqlError, SqlState, SqlType};
+use std::mem::take;
 
-/// Boundaries of one filter (54001 beyond). The work for a row is quadratic in their number.
-const BOUNDARIES_MAX: usize = 256;
+/// Below this level, only filters may read the time, and only on one side of a comparison. Older
+/// nodes could not plan other views again.
+pub const EXPRESSIONS_SINCE: Level = Level(3);
 
 const MZ_NOW: ScalarExpr = ScalarExpr::Unmaterializable(Unmaterializable::MzNow);
 
-/// Rewrites all filters that read the time. Bounds on `mz_now()` itself stay as they are.
+/// Rewrites all expressions that read the time. Bounds on `mz_now()` itself stay as they are.
 ///
 /// # Errors
-/// 0A000 if the times at which a condition changes cannot be computed from the row.
-pub fn temporal_filters(mir: &mut Mir, zone: Zone) -> Result<(), SqlError> {
-    for child in mir.children_mut() {
-        temporal_filters(child, zone)?;
-    }
-    let Mir::Filter { input, predicates } = mir else {
-        return Ok(());
+/// 0A000 if the times at which an expression changes cannot be computed from the row.
+pub fn temporal_filters(mir: &mut Mir, zone: Zone, level: Level) -> Result<(), SqlError> {
+    let mut rewrite = Rewrite {
+        zone,
+        level,
+        has_periods: false,
     };
-    let is_done = |p: &ScalarExpr| {
-        !p.contains_mz_now() || Comparison::of(p, zone).is_some_and(|c| c.is_bound())
-    };
-    if predicates.iter().all(is_done) {
-        return Ok(());
+    rewrite.visit(mir)?;
+    if rewrite.has_periods {
+        // Rows wait in memory for their later periods, so they should be narrow.
+        *mir = column_demand(mir.take());
     }
-    let (mut timed, others): (Vec<_>, Vec<_>) = std::mem::take(predicates)
-        .into_iter()
-        .partition(ScalarExpr::contains_mz_now);
-    // Parts of the conditions are taken out of them.
-    if !timed.iter_mut().all(ScalarExpr::copy_operands) {
-        return Err(SqlError::too_complex());
-    }
-    let input = filtered(input.take(), others);
-    let outputs = (0..input.arity()).collect();
-    let solved = |p| Comparison::of(p, zone).filter(Comparison::holds_in_one_period);
-    let comparisons: Option<Vec<_>> = timed.iter().map(solved).collect();
-    let input = boxed(match comparisons {
-        Some(comparisons) => in_one_period(input, &comparisons),
-        None => in_several_periods(input, timed, zone)?,
-    });
-    *mir = Mir::Project { input, outputs };
     Ok(())
+}
+
+/// Whether the value depends on the time other than through conditions.
+pub fn is_continuous(e: &ScalarExpr) -> bool {
+    let is_condition = matches!(
+        e,
+        ScalarExpr::Call {
+            ty: SqlType::Bool,
+            ..
+        }
+    );
+    *e == MZ_NOW || !is_condition && e.children().into_iter().any(is_continuous)
+}
+
+struct Rewrite {
+    zone: Zone,
+    level: Level,
+    /// Whether [`Rewrite::by_periods`] was used.
+    has_periods: bool,
+}
+
+impl Rewrite {
+    fn visit(&mut self, mir: &mut Mir) -> Result<(), SqlError> {
+        mir.children_mut()
+            .into_iter()
+            .try_for_each(|child| self.visit(child))?;
+        let (mut reads_time, mut fits) = (false, true);
+        visit_scalars_mut(mir, &mut |e| {
+            if e.contains_mz_now() {
+                reads_time = true;
+                // Parts of the expression are taken out of it.
+                fits &= e.copy_operands();
+            }
+        });
+        if !fits {
+            return Err(SqlError::too_complex());
+        }
+        if !reads_time {
+            return Ok(());
+        }
+        match mir {
+            Mir::Filter { input, predicates } => {
+                *mir = self.filter(input.take(), take(predicates))?
+            }
+            Mir::Map { input, scalars } => *mir = self.map(input.take(), take(scalars))?,
+            Mir::Reduce {
+                input,
+                group_key,
+                aggregates,
+            } => {
+                let all = group_key
+                    .iter_mut()
+                    .chain(aggregates.iter_mut().map(|a| &mut a.expr));
+                self.by_periods(input, all.collect())?;
+            }
+            Mir::FlatMap { input, args, .. } => {
+                let start = self.by_periods(input, args.iter_mut().collect())?;
+                *mir = without_column(mir.take(), start);
+            }
+            Mir::Join {
+                inputs,
+                equivalences,
+                ..
+            } => *mir = self.join(take(inputs), take(equivalences))?,
+            _ => return Err(unsupported()),
+        }
+        Ok(())
+    }
+
+    fn filter(&mut self, input: Mir, predicates: Vec<ScalarExpr>) -> Result<Mir, SqlError> {
+        let is_done = |p: &ScalarExpr| {
+            !p.contains_mz_now() || Comparison::of(p, self.zone).is_some_and(|c| c.is_bound())
+        };
+        if predicates.iter().all(is_done) {
+            return Ok(filtered(input, predicates));
+        }
+        let (mut timed, others): (Vec<_>, Vec<_>) = predicates
+            .into_iter()
+            .partition(ScalarExpr::contains_mz_now);
+        let mut input = filtered(input, others);
+        let arity = input.arity();
+        let solved = |p| Comparison::of(p, self.zone).filter(Comparison::holds_in_one_period);
+        let rows = if let Some(comparisons) = timed.iter().map(solved).collect::<Option<Vec<_>>>() {
+            in_one_period(input, &comparisons)
+        } else if timed.iter().any(may_fail_at_times) {
+            self.by_periods(&mut input, timed.iter_mut().collect())?;
+            filtered(input, timed)
+        } else {
+            let mut search = BoundarySearch::new(arity, self.zone, self.level, RowErrors::Raise);
+            timed.iter().try_for_each(|p| search.visit(p))?;
+            search.into_periods(input, timed)
+        };
+        Ok(Mir::Project {
+            input: boxed(rows),
+            outputs: (0..arity).collect(),
+        })
+    }
+
+    /// The boundaries of a scalar can be computed only after the scalars that it reads.
+    fn map(&mut self, mut input: Mir, mut scalars: Vec<ScalarExpr>) -> Result<Mir, SqlError> {
+        while !scalars.is_empty() {
+            let arity = input.arity();
+            let is_ready = |e: &&ScalarExpr| e.support().iter().all(|c| *c < arity);
+            let mut ready =
+                Vec::from_iter(scalars.drain(..scalars.iter().take_while(is_ready).count()));
+            if ready.iter().any(ScalarExpr::contains_mz_now) {
+                self.by_periods(&mut input, ready.iter_mut().collect())?;
+            }
+            input = select(
+                input,
+                (0..arity).map(ScalarExpr::Column).chain(ready).collect(),
+            );
+        }
+        Ok(input)
+    }
+
+    /// A key of one input is computed by periods of that input. Other equalities become a filter.
+    fn join(
+        &mut self,
+        mut inputs: Vec<Mir>,
+        mut classes: Vec<Vec<ScalarExpr>>,
+    ) -> Result<Mir, SqlError> {
+        let types = Vec::from_iter(inputs.iter().flat_map(Mir::types));
+        let mut outputs = Vec::from_iter(0..types.len());
+        let (starts, mut predicates) = (offsets(&inputs), vec![]);
+        for class in &mut classes {
+            let is_no_key =
+                |e: &mut ScalarExpr| e.contains_mz_now() && single_input(&starts, e).is_none();
+            let others = Vec::from_iter(class.extract_if(.., is_no_key));
+            let equal = |e: &ScalarExpr| {
+                expr::eq(
+                    class.first().unwrap_or(&others[0]).clone(),
+                    e.clone(),
+                    &e.typ(&types).ty,
+                )
+            };
+            predicates.extend(others.iter().map(equal));
+        }
+        classes.retain(|class| !class.is_empty());
+        for i in 0..inputs.len() {
+            let starts = offsets(&inputs);
+            let is_timed =
+                |e: &&mut ScalarExpr| e.contains_mz_now() && single_input(&starts, e) == Some(i);
+            let (mut timed, others): (Vec<_>, Vec<_>) =
+                classes.iter_mut().flatten().partition(is_timed);
+            if timed.is_empty() {
+                continue;
+            }
+            timed.iter_mut().for_each(|e| e.permute(&|c| c - starts[i]));
+            let added = starts[i]
+                + self.by_periods(&mut inputs[i], timed.iter_mut().map(|e| &mut **e).collect())?;
+            timed
+                .into_iter()
+                .for_each(|e| e.permute(&|c| c + starts[i]));
+            let moved = |c: usize| c + usize::from(c >= added);
+            others.into_iter().for_each(|e| e.permute(&moved));
+            outputs.iter_mut().for_each(|c| *c = moved(*c));
+        }
+        let input = boxed(join(inputs, classes));
+        self.filter(Mir::Project { input, outputs }, predicates)
+    }
+
+    /// Appends a column with the start of the current period, and makes the expressions read it in
+    /// place of the time. Returns that column.
+    fn by_periods(
+        &mut self,
+        input: &mut Mir,
+        exprs: Vec<&mut ScalarExpr>,
+    ) -> Result<usize, SqlError> {
+        let arity = input.arity();
+        let mut search = BoundarySearch::new(arity, self.zone, self.level, RowErrors::Ignore);
+        for e in exprs {
+            search.visit(e)?;
+            replace_time(e, &ScalarExpr::Column(arity));
+        }
+        check_level(self.level)?;
+        // Lowering fuses nothing across a Union. So the expressions are evaluated after the
+        // temporal filter, and an error lasts only as long as its period.
+        *input = Mir::Union {
+            inputs: vec![search.into_periods(input.take(), vec![])],
+        };
+        self.has_periods = true;
+        Ok(arity)
+    }
+}
+
+/// Whether a CASE chooses by the time whether to evaluate something that can fail.
+fn may_fail_at_times(e: &ScalarExpr) -> bool {
+    matches!(e, ScalarExpr::If { cond, then, els } if cond.contains_mz_now() && (expr::can_error(then) || expr::can_error(els)))
+        || e.children().into_iter().any(may_fail_at_times)
+}
+
+fn without_column(mir: Mir, column: usize) -> Mir {
+    Mir::Project {
+        outputs: (0..mir.arity()).filter(|c| *c != column).collect(),
+        input: boxed(mir),
+    }
 }
 
 /// The rows while all comparisons hold, with further columns.
@@ -98,140 +287,25 @@ fn in_one_period(input: Mir, comparisons: &[Comparison]) -> Mir {
     filtered(columns.onto(input), bounds)
 }
 
-/// The rows while all conditions hold, with further columns.
-fn in_several_periods(
-    input: Mir,
-    mut conditions: Vec<ScalarExpr>,
-    zone: Zone,
-) -> Result<Mir, SqlError> {
-    let arity = input.arity();
-    let mut search = BoundarySearch {
-        zone,
-        columns: Columns::after(arity),
-        found: vec![],
-    };
-    conditions.iter().try_for_each(|c| search.visit(c))?;
-    let input = Mir::Project {
-        input: boxed(search.columns.onto(input)),
-        outputs: (0..arity).chain(search.found.iter().copied()).collect(),
-    };
-    let width = arity + search.found.len();
-    let boundaries = || (arity..width).map(ScalarExpr::Column);
-    let [starts, start, number] = [0, 1, 2].map(|c| ScalarExpr::Column(width + c));
-
-    let elements = std::iter::once(mz_timestamp(0)).chain(boundaries());
-    let array = SqlType::MzTimestamp.array_of();
-    let periods = Mir::FlatMap {
-        input: boxed(Mir::Map {
-            input: boxed(input),
-            scalars: vec![call("make_array", elements, array)],
-        }),
-        func: TableFunc::ExpandArray {
-            element: SqlType::MzTimestamp,
-        },
-        args: vec![starts.clone()],
-        types: vec![
-            SqlType::MzTimestamp.nullable(true),
-            SqlType::Int32.nullable(false),
-        ],
-    };
-
-    let never = || mz_timestamp(Timestamp::MAX);
-    let later = boundaries().map(|b| when(compare("gt", b.clone(), start.clone()), b, never()));
-    let end = call("least", later.chain([never()]), SqlType::MzTimestamp);
-    // Of equal boundaries, only the first starts a period.
-    let first = call("array_position", [starts, start.clone()], SqlType::Int32);
-    for condition in &mut conditions {
-        condition.visit_mut_post(&mut |e| {
-            if *e == MZ_NOW {
-                *e = start.clone();
-            }
-        });
-    }
-    let mut predicates = vec![
-        compare("lt", start.clone(), mz_timestamp(HORIZON)),
-        compare("eq", first, number),
-    ];
-    predicates.extend(conditions);
-    predicates.extend([compare("ge", MZ_NOW, start), compare("lt", MZ_NOW, end)]);
-    Ok(filtered(periods, predicates))
+fn replace_time(e: &mut ScalarExpr, time: &ScalarExpr) {
+    e.visit_mut_post(&mut |e| {
+        if *e == MZ_NOW {
+            e.clone_from(time);
+        }
+    });
 }
 
-/// Collects the boundaries of conditions.
-struct BoundarySearch {
-    zone: Zone,
-    columns: Columns,
-    /// The columns with the boundaries: mz_timestamp, NULL where the row has none.
-    found: Vec<usize>,
-}
-
-impl BoundarySearch {
-    fn visit(&mut self, e: &ScalarExpr) -> Result<(), SqlError> {
-        if !e.contains_mz_now() {
-            return Ok(());
-        }
-        if let Some(comparison) = Comparison::of(e, self.zone) {
-            for boundary in comparison.boundaries(&mut self.columns) {
-                let column = self.columns.add(boundary, SqlType::MzTimestamp);
-                self.found.push(column);
-            }
-            if self.found.len() > BOUNDARIES_MAX {
-                let detail = "A condition has too many comparisons with the current time.";
-                return Err(SqlError::too_complex().with_detail(detail));
-            }
-            return Ok(());
-        }
-        if let Some(cases) = comparison::by_cases(e) {
-            return self.visit(&cases);
-        }
-        let not = |test: &str, e: ScalarExpr| call(test, [e], SqlType::Bool);
-        match e {
-            ScalarExpr::If { cond, then, els } if !cond.contains_mz_now() => {
-                self.visit_where((**cond).clone(), [&**then])?;
-                self.visit_where(not("is_not_true", (**cond).clone()), [&**els])
-            }
-            // The branches would be evaluated also for times at which CASE does not choose them.
-            ScalarExpr::If { then, els, .. } if expr::can_error(then) || expr::can_error(els) => {
-                Err(unsupported())
-            }
-            ScalarExpr::Call { func, args, .. } if expr::is_and(*func) || expr::is_or(*func) => {
-                let others = args.iter().filter(|a| !a.contains_mz_now());
-                let others = others.cloned().collect();
-                let undecided = if expr::is_and(*func) {
-                    not("is_not_false", expr::and(others))
-                } else {
-                    not("is_not_true", expr::or(others))
-                };
-                self.visit_where(undecided, args)
-            }
-            ScalarExpr::If { .. } | ScalarExpr::Call { .. } => {
-                e.children().into_iter().try_for_each(|e| self.visit(e))
-            }
-            ScalarExpr::Unmaterializable(_)
-            | ScalarExpr::Column(_)
-            | ScalarExpr::Literal(..)
-            | ScalarExpr::Param(..) => Err(unsupported()),
-        }
+fn check_level(level: Level) -> Result<(), SqlError> {
+    if level < EXPRESSIONS_SINCE {
+        return Err(not_yet("this use of the current time in a maintained view"));
     }
-
-    /// Visits parts that matter only for rows that satisfy the guard. For other rows they might
-    /// fail, as in `kind <> 'due' OR value::date > current_date`.
-    fn visit_where<'a>(
-        &mut self,
-        guard: ScalarExpr,
-        parts: impl IntoIterator<Item = &'a ScalarExpr>,
-    ) -> Result<(), SqlError> {
-        let outer = self.columns.restrict(guard);
-        let visited = parts.into_iter().try_for_each(|e| self.visit(e));
-        self.columns.restore(outer);
-        visited
-    }
+    Ok(())
 }
 
 fn unsupported() -> SqlError {
     SqlError::new(
         SqlState::FEATURE_NOT_SUPPORTED,
-        "cannot maintain this condition on the current time",
+        "cannot maintain this use of the current time",
     )
     .with_hint(
         "Compare an expression of the row with now(), current_date or mz_now(), to which \

@@ -2,10 +2,10 @@
 
 mod spill;
 
-use crate::transform::Zone;
 use crate::transform::inline_lets::unique_locals;
 use crate::transform::pipeline::{FINAL, LOGICAL, optimize, optimize_maintained};
 use crate::transform::random::{Dice, Relations, random_constant, random_plan, random_window};
+use crate::transform::{Maintenance, Zone};
 use plan::agg::AggregateFunc;
 use plan::explain::{NoNames, explain_mir};
 use plan::window::{Bound, Exclude, Frame, FrameUnits, Operand};
@@ -163,7 +163,12 @@ fn rewrites_for_maintained_plans_keep_the_meaning() {
     let mut changed = 0;
     for_random_plans(8 * PLANS, |seed, relations, plan, expected| {
         let at = |level| {
-            optimize_maintained(plan.clone(), level, Zone::Utc, || Ok::<(), SqlError>(()))
+            let maintenance = Maintenance {
+                level,
+                zone: Zone::Utc,
+                rows: &|id| 100_u64.pow(id.0 as u32 % 3),
+            };
+            optimize_maintained(plan.clone(), &maintenance, || Ok::<(), SqlError>(()))
                 .unwrap()
                 .mir
         };

@@ -70,6 +70,57 @@ pub fn first_rows(window: Mir, mut predicates: Vec<ScalarExpr>) -> (Mir, Vec<Sca
     (window, predicates)
 }
 
+/// Whether a Window lies on another one, as the windows of one SELECT do: with no filter between
+/// them, with the columns in the same order, and without reading a function of a window below.
+pub fn is_stacked(window: &Mir) -> bool {
+    let Mir::Window {
+        input,
+        partition_key,
+        order_key,
+        functions,
+    } = window
+    else {
+        return false;
+    };
+    let Some(computed) = window_columns(input) else {
+        return false;
+    };
+    let keys = partition_key
+        .iter()
+        .copied()
+        .chain(order_key.iter().map(|term| term.column));
+    !keys
+        .chain(functions.iter().flat_map(WindowExpr::columns))
+        .any(|c| computed[c])
+}
+
+/// For each column, whether it is a function of the stack of windows at the top of the plan.
+fn window_columns(mir: &Mir) -> Option<Vec<bool>> {
+    match mir {
+        Mir::Window {
+            input, functions, ..
+        } => {
+            let mut columns = window_columns(input).unwrap_or_else(|| vec![false; input.arity()]);
+            columns.extend(functions.iter().map(|_| true));
+            Some(columns)
+        }
+        Mir::Project { input, outputs } if outputs.is_sorted() => {
+            let columns = window_columns(input)?;
+            Some(outputs.iter().map(|c| columns[*c]).collect())
+        }
+        Mir::Map { input, scalars } => {
+            let mut columns = window_columns(input)?;
+            columns.extend(scalars.iter().map(|_| false));
+            let is_read = scalars
+                .iter()
+                .flat_map(ScalarExpr::support)
+                .any(|c| columns[c]);
+            (!is_read).then_some(columns)
+        }
+        _ => None,
+    }
+}
+
 /// Whether the function's value is the same if all later rows are gone.
 fn ignores_later_rows(function: &WindowExpr) -> bool {
     matches!(

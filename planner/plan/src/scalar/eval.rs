@@ -12,7 +12,7 @@ mod typing;
 
 pub use context::EvalCtx;
 
-use super::func::{EvalFn, Func, Kind, LazyKind};
+use super::func::{EvalFn, Func, Kind, LazyKind, deferred};
 use super::{ScalarExpr, Unmaterializable, operands};
 use crate::effort::{hold_row, unlimited_effort};
 use crate::guard::blaming;
@@ -79,6 +79,12 @@ impl ScalarExpr {
                 Kind::Lazy(LazyKind::Or) => connective(args, true, ctx, columns, arena),
                 Kind::Lazy(LazyKind::Coalesce) => coalesce(args, ctx, columns, arena),
                 Kind::Lazy(LazyKind::WithOperands) => operands::eval(args, ctx, columns, arena),
+                Kind::Lazy(LazyKind::OrNull) => {
+                    deferred::or_null(args[0].eval_in(ctx, columns, arena))
+                }
+                Kind::Lazy(LazyKind::ErrorOf) => {
+                    deferred::error_of(args[0].eval_in(ctx, columns, arena), arena)
+                }
                 Kind::Lazy(LazyKind::Operand) => {
                     columns.operand(self.as_operand().ok_or_else(operands::unbound)?)
                 }

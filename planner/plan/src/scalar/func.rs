@@ -27,6 +27,7 @@ mod boolean;
 mod bytes;
 mod cast;
 mod compare;
+pub(crate) mod deferred;
 mod enumeration;
 mod inet;
 mod json;
@@ -66,7 +67,7 @@ pub enum Kind {
     Lazy(LazyKind),
 }
 
-/// The functions that do not evaluate all of their arguments.
+/// The functions that do not evaluate all of their arguments, or do not fail with them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LazyKind {
     /// FALSE if any argument is, whatever the others are, errors included.
@@ -79,6 +80,10 @@ pub enum LazyKind {
     WithOperands,
     /// One of those.
     Operand,
+    /// The argument, or NULL if it fails.
+    OrNull,
+    /// The error of the argument, as a value.
+    ErrorOf,
 }
 
 /// One function.
@@ -226,6 +231,11 @@ impl FuncDef {
         matches!(self.kind, Kind::Lazy(LazyKind::Operand))
     }
 
+    /// Whether a call succeeds even if its argument fails.
+    pub fn catches_errors(&self) -> bool {
+        matches!(self.kind, Kind::Lazy(LazyKind::OrNull | LazyKind::ErrorOf))
+    }
+
     /// Whether a NULL argument always makes the result NULL.
     pub fn propagates_nulls(&self) -> bool {
         match self.kind {
@@ -258,6 +268,7 @@ pub fn all() -> impl Iterator<Item = &'static FuncDef> {
         text::convert::TABLE,
         time::date::TABLE,
         number::degrees::TABLE,
+        deferred::TABLE,
         enumeration::TABLE,
         time::extract::TABLE,
         text::format_text::TABLE,

@@ -56,6 +56,9 @@ pub(super) fn plan(
     let mut on = inside_right(on, left_arity);
     let match_condition = match_condition.map(|conjuncts| inside_right(conjuncts, left_arity));
     let (sort_key, desc) = nearest_first(match_condition.as_ref().unwrap_or(&on))?;
+    if sort_key.len() > 1 && qcx.session.catalog.level < Level(3) {
+        return Err(not_yet("ASOF JOIN by a comparison of rows"));
+    }
     on.extend(match_condition.into_iter().flatten());
 
     let arity = right.hir.arity();
@@ -74,14 +77,15 @@ pub(super) fn plan(
             std::mem::replace(&mut right.hir, Hir::LocalGet { id, types }),
         )
     });
+    let order_key = (arity..arity + sort_key.len()).map(|column| ColumnOrder {
+        column,
+        desc,
+        nulls_last: !desc,
+    });
     let nearest = Hir::TopK {
-        input: Box::new(right.hir.filter(on).map(vec![sort_key])),
+        input: Box::new(right.hir.filter(on).map(sort_key)),
         group_key: vec![],
-        order_key: vec![ColumnOrder {
-            column: arity,
-            desc,
-            nulls_last: !desc,
-        }],
+        order_key: order_key.collect(),
         limit: Some(HirScalar::literal(Datum::Int64(1), SqlType::Int64)),
         offset: None,
     };
@@ -104,32 +108,13 @@ pub(super) fn plan(
 
 /// The order that puts the nearest right row first: the right operand of the only inequality, and
 /// whether it descends. The right row is level 0 of the conjuncts, and the left one level 1.
-fn nearest_first(conjuncts: &[HirScalar]) -> Result<(HirScalar, bool), SqlError> {
-    let reads = |scalar: &HirScalar| {
-        let mut levels = [false; 2];
-        scalar.visit_columns(&mut |c| {
-            if let Some(is_read) = levels.get_mut(c.level) {
-                *is_read = true;
-            }
-        });
-        levels
-    };
-    let mut orders = conjuncts.iter().filter_map(|conjunct| {
-        let HirScalar::Call { func, args, .. } = conjunct else {
-            return None;
-        };
-        let (("lt" | "le", [lesser, greater]) | ("gt" | "ge", [greater, lesser])) =
-            (func.name(), args.as_slice())
-        else {
-            return None;
-        };
-        match (reads(lesser), reads(greater)) {
-            ([true, false], [false, true]) => Some((lesser.clone(), true)),
-            ([false, true], [true, false]) => Some((greater.clone(), false)),
-            _ => None,
-        }
-    });
-    match (orders.next(), orders.next()) {
+fn nearest_first(conjuncts: &[HirScalar]) -> Result<(Vec<HirScalar>, bool), SqlError> {
+    let mut orders = Vec::from_iter(conjuncts.iter().filter_map(order_of));
+    // Beside an inequality of single values, a comparison of rows is an ordinary condition.
+    if orders.iter().any(|(key, _)| key.len() == 1) {
+        orders.retain(|(key, _)| key.len() == 1);
+    }
+    match (orders.pop(), orders.pop()) {
         (Some(order), None) => Ok(order),
         (None, _) => Err(SqlError::unsupported(
             "an ASOF JOIN without an inequality between its sides",
@@ -140,4 +125,43 @@ fn nearest_first(conjuncts: &[HirScalar]) -> Result<(HirScalar, bool), SqlError>
             "Put the one that chooses the nearest row into MATCH_CONDITION, or use JOIN LATERAL.",
         )),
     }
+}
+
+/// The right operands of an inequality between the sides, and whether they are the lesser ones.
+fn order_of(conjunct: &HirScalar) -> Option<(Vec<HirScalar>, bool)> {
+    let reads = |scalar: &HirScalar| {
+        let mut levels = [false; 2];
+        scalar.visit_columns(&mut |c| {
+            if let Some(is_read) = levels.get_mut(c.level) {
+                *is_read = true;
+            }
+        });
+        levels
+    };
+    match call_of(conjunct)? {
+        ("lt" | "le", [lesser, greater]) | ("gt" | "ge", [greater, lesser]) => {
+            match (reads(lesser), reads(greater)) {
+                ([true, false], [false, true]) => Some((vec![lesser.clone()], true)),
+                ([false, true], [true, false]) => Some((vec![greater.clone()], false)),
+                _ => None,
+            }
+        }
+        // Rows are compared as `a < b OR a = b AND rest`.
+        ("or", [strict, tie]) => {
+            let ("and", [equal, rest]) = call_of(tie)? else {
+                return None;
+            };
+            let ((first, desc), (rest, rest_desc)) = (order_of(strict)?, order_of(rest)?);
+            let is_tie = call_of(equal)? == ("eq", call_of(strict)?.1);
+            (is_tie && desc == rest_desc).then(|| ([first, rest].concat(), desc))
+        }
+        _ => None,
+    }
+}
+
+fn call_of(scalar: &HirScalar) -> Option<(&'static str, &[HirScalar])> {
+    let HirScalar::Call { func, args, .. } = scalar else {
+        return None;
+    };
+    Some((func.name(), args))
 }

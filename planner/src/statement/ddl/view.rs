@@ -260,18 +260,19 @@ pub(super) fn check_materializable(session: &SessionView<'_>, mir: &Mir) -> Resu
     Ok(())
 }
 
-/// Refuses values that change from statement to statement; `mz_now()`, and `now()` in a filter, may
-/// become a temporal filter: the optimizer decides.
+/// Refuses values that change from statement to statement; `mz_now()` and `now()` may become a
+/// temporal filter: the optimizer decides.
 fn check_scalars(mir: &Mir, level: Level) -> Result<(), SqlError> {
-    let (mut found, mut labels, mut filters_by_now) = (None, false, false);
+    let (mut found, mut labels, mut since) = (None, false, Level(0));
     mir.visit(&mut |node| {
         visit_scalars(node, &mut |scalar| {
             scalar.visit(&mut |e| {
                 if let ScalarExpr::Unmaterializable(value) = e
                     && *value != Unmaterializable::MzNow
                 {
-                    if *value == Unmaterializable::Now && matches!(node, Mir::Filter { .. }) {
-                        filters_by_now = true;
+                    if *value == Unmaterializable::Now {
+                        let is_filter = matches!(node, Mir::Filter { .. });
+                        since = since.max(Level(if is_filter { 2 } else { 3 }));
                     } else {
                         found = Some(function_name(value));
                     }
@@ -300,7 +301,10 @@ fn check_scalars(mir: &Mir, level: Level) -> Result<(), SqlError> {
             .with_hint("Compare the text instead: write the enum value as status::text."));
     }
     match found {
-        None if filters_by_now && level < Level(2) => Err(not_yet("now() in a maintained view")),
+        None if level < since => Err(not_yet(match since {
+            Level(2) => "now() in a maintained view",
+            _ => "now() outside of the conditions of a maintained view",
+        })),
         None => Ok(()),
         Some(name) => Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,
@@ -308,7 +312,7 @@ fn check_scalars(mir: &Mir, level: Level) -> Result<(), SqlError> {
         )
         .with_hint(
             "Its value depends on the session or the statement. now() and current_date can be \
-             compared in a WHERE clause, as in: ts > now() - interval '1 day'.",
+             compared with a column, as in: ts > now() - interval '1 day'.",
         )),
     }
 }

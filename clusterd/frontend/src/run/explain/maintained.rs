@@ -62,8 +62,9 @@ impl<'p> DataflowObject<'p> {
         let cluster = cluster.ok_or_else(|| SqlError::internal("the object has no cluster"))?;
         let (definitions, check) = (ViewDefinitions::default(), plan_check(attempt.cancel));
         let (mir, export) = self.query(catalog);
+        let shard_rows = |id| attempt.txn.view(point).0.shard_rows(id);
         let plan = |catalog: &Catalog| {
-            let oracle = oracle_for(item, catalog, &definitions, &check);
+            let oracle = oracle_for(item, catalog, &definitions, &check, &shard_rows);
             optimize_dataflow(&item.name, mir.clone(), &export, &oracle, cluster)
                 .map(|e| e.dataflow)
         };
@@ -73,7 +74,7 @@ impl<'p> DataflowObject<'p> {
             policy.arrange_for(&mut catalog, item, &plan)?;
         }
         let catalog = &catalog;
-        let oracle = oracle_for(item, catalog, &definitions, &check);
+        let oracle = oracle_for(item, catalog, &definitions, &check, &shard_rows);
         let dataflow = stored.map_or_else(|| plan(catalog), Ok);
         let mut text = if stage == ExplainStage::Physical {
             physical(catalog, &dataflow?, &|_| String::new())
@@ -175,9 +176,11 @@ fn oracle_for<'a>(
     catalog: &'a Catalog,
     definitions: &'a ViewDefinitions<'_>,
     check: optimizer::optimize::Check<'a>,
+    shard_rows: &'a dyn Fn(repr::ShardId) -> u64,
 ) -> CatalogOracle<'a> {
     let mut oracle = CatalogOracle::new(catalog, definitions);
     (oracle.check, oracle.is_for_stored_plan) = (check, true);
+    oracle.shard_rows = shard_rows;
     oracle.hidden.insert(item.id);
     oracle
 }

@@ -4,7 +4,7 @@
 use super::{CLUSTER, Runner, Sql, maintained_steps, plan_definition};
 use crate::lower_lir::Lowered;
 use crate::lower_lir::reference::rows_of;
-use crate::optimize::{CatalogOracle, ExportSpec, Zone, optimize_dataflow};
+use crate::optimize::{CatalogOracle, ExportSpec, optimize_dataflow};
 use crate::transform::random::{Dice, Relation, Relations};
 use catalog::{Column, ItemKind, KeyConstraint, KeyConstraintKind, Table};
 use plan::explain::{NoNames, explain_dataflow, explain_mir};
@@ -114,6 +114,13 @@ const RANGES: &[&str] = &[
     "(a.i is null or a.i <= b.id) and (b.id < a.l or a.l is null)",
     "(a.l is null or b.i < a.l)",
     "(a.l is null or b.l is null or a.l < b.l)",
+    "a.i - b.i < 2",
+    "b.l - a.l >= -3",
+    "a.d - b.d > 1",
+    "a.ts - b.ts >= interval '10 s'",
+    "a.tz - b.tz < interval '1 day'",
+    "(a.k, a.i) < (b.k, b.i)",
+    "(a.t, a.n, a.id) >= (b.t, b.m, b.l)",
     "a.i = b.i and 10 / a.k < b.l",
     "a.t < b.t and 10 / a.k < 10 / b.k",
 ];
@@ -129,6 +136,8 @@ const ORDERED: &[(&str, &str)] = &[
     ("b.d", "a.ts"),
     ("b.d", "a.tz"),
     ("b.l", "a.f"),
+    ("b.ts + interval '1 month'", "a.ts"),
+    ("10 / b.k", "a.i"),
 ];
 
 /// Conditions that fail for some rows.
@@ -167,6 +176,16 @@ const AGGREGATES: &[&str] = &[
     "sum(a.m * b.m) filter (where a.k = 1)",
     "sum(case when b.t = 'a' then a.m else 0 end)",
     "sum(10 / a.k)",
+    "sum(a.i - a.k), max(a.i + 1)",
+    "sum(a.i * b.i)",
+    "avg(a.i - b.k)",
+    "sum(a.l * b.k + b.i)",
+    "sum(a.i::int8 * b.i)",
+    "sum(a.i + b.k - a.k)",
+    "sum(b.n - a.n)",
+    "avg((a.m - b.m) * a.i)",
+    "count(a.k * b.i * a.i)",
+    "sum(case when b.k = 1 then 10 / a.k else a.i * 2 end)",
     "count(distinct a.i)",
     "sum(a.f), avg(a.f)",
     "sum(b.f)",
@@ -311,6 +330,141 @@ fn asof_join(dice: &mut Dice) -> String {
     }
 }
 
+/// As-of joins whose bound is not the sorted value itself.
+fn shifted_asof_join(dice: &mut Dice) -> String {
+    let (on, order) = dice.pick(&[
+        ("b.i + 2 ? a.i", "b.i !"),
+        ("b.i - a.i ? 2", "b.i !"),
+        ("2 ? a.l - b.l", "b.l !, b.id"),
+        ("1 ? a.d - b.d", "b.d !"),
+        ("b.ts + interval '10 s' ? a.ts", "b.ts !"),
+        ("b.ts + interval '1 month' ? a.ts", "b.ts !"),
+        ("interval '9 s' ? a.ts - b.ts", "b.ts !"),
+        ("b.tz + interval '1 day' ? a.tz", "b.tz !"),
+        ("b.ts ? a.tz", "b.ts !"),
+        ("(b.k, b.id) ? (a.k, a.id)", "b.k !, b.id !"),
+        ("(b.k, b.i) ? (a.k, a.i)", "b.k !, b.i !"),
+        ("(b.k, b.i) ? (a.k, a.i)", "b.k !, b.i ! nulls last"),
+        ("(b.k, b.id) ? (a.k, a.i)", "b.k !, b.id"),
+        ("(b.k, b.id) ? (a.k, a.i)", "b.k !"),
+        (
+            "(b.k, b.n, b.id) ? (a.k, a.m, a.id)",
+            "b.k !, b.n !, b.id !",
+        ),
+    ]);
+    let (sign, direction) = dice.pick(&[("<", "desc"), ("<=", "desc"), (">", ""), (">=", "")]);
+    let (on, order) = (on.replace('?', sign), order.replace('!', direction));
+    let (key, items) = (
+        dice.pick(&["", "b.t = a.t and "]),
+        dice.pick(&["b.t, b.id", "b.id - a.id"]),
+    );
+    format!(
+        "select a.id, s.* from p a, lateral \
+             (select {items} from q b where {key}{on} order by {order} limit {}) s",
+        1 + dice.roll(2)
+    )
+}
+
+fn join_on_subquery(dice: &mut Dice) -> String {
+    let on = dice.pick(&[
+        "b.id = (select max(id) from q where k = a.k)",
+        "b.n = (select n from r where i = a.i)",
+        "b.n = a.m and b.i = (select max(i) from q where k = a.k and i <= a.i)",
+        "b.k = a.k and b.i = (select min(i / a.k) from q where t = a.t)",
+        "b.i <= a.i and a.id = (select id from p where k = b.k order by l, id limit 1)",
+        "b.id in (select id from q where k = a.k order by i, id limit 2)",
+        "b.n in (select max(m) from q where k = a.k)",
+    ]);
+    let kind = dice.pick(&["", "left", "right"]);
+    format!("select a.id, b.id, b.t from p a {kind} join q b on {on}")
+}
+
+fn window(dice: &mut Dice) -> String {
+    let partition = dice.pick(&[
+        "",
+        "partition by k",
+        "partition by n",
+        "partition by id % 2",
+    ]);
+    format!(
+        "{partition} order by {}",
+        dice.pick(&["t", "i desc", "m + 1, id"])
+    )
+}
+
+fn ranking(dice: &mut Dice) -> String {
+    let rank = dice.pick(&["row_number", "rank", "dense_rank"]);
+    let other = dice.pick(&["lag(l)", "sum(k)", "rank()", "first_value(l)"]);
+    let mut items = [
+        format!("{rank}() over ({}) r", window(dice)),
+        format!("{other} over ({}) o", window(dice)),
+    ];
+    items.rotate_left(dice.roll(2));
+    let reader = dice.pick(&[
+        "select * from w where r = 1",
+        "select id, o from w where r in (1, 3)",
+        "select id, o from w where r > 1",
+        "select id, r = 2, r < 2, o from w",
+        "select id, case when r <= 2 then r end from w",
+        "select k, max(case when r = 2 then id end), count(*) filter (where r <> 1) from w group by k",
+        "select a.r, b.id, b.o from w a left join w b on a.k = b.k and b.r = 2 where a.r = 1",
+        "select a.id, b.r from w a left join w b on a.k = b.k and b.r = 2 and a.r = 1",
+        "select id from w where r = 1 union all select r from w",
+    ]);
+    format!(
+        "with w as (select id, k, {} from q) {reader}",
+        items.join(", ")
+    )
+}
+
+fn whole_partitions(dice: &mut Dice) -> String {
+    let item = |_| {
+        let function = dice.pick(&[
+            "first_value(n)",
+            "last_value(i)",
+            "max(l)",
+            "min(n)",
+            "avg(n)",
+            "count(i)",
+            "sum(f)",
+            "stddev(m)",
+            "lag(i)",
+        ]);
+        let frame = dice.pick(&[
+            "",
+            "rows between unbounded preceding and unbounded following",
+        ]);
+        format!("{function} over ({} {frame})", window(dice))
+    };
+    let items = [(); 3].map(item).join(", ");
+    let reader = dice.pick(&[
+        "* from w",
+        "distinct k, x, z from w",
+        "id, y from w where i >= x",
+        "k, x, count(*) from w group by 1, 2",
+    ]);
+    format!("with w (id, k, i, x, y, z) as (select id, k, i, {items} from q) select {reader}")
+}
+
+fn star(dice: &mut Dice) -> String {
+    let third = dice.pick(&[
+        "p c on c.id = a.i",
+        "r c on c.id = a.id",
+        "r c on c.id = b.k",
+        "p c on c.t = b.t",
+    ]);
+    let filter = dice.pick(&["true", "true", "b.t <> 'a'", "c.k < 2", "a.i <> b.i"]);
+    let (keys, aggregates) = (
+        dice.pick(&["b.t, c.t", "b.id, b.n, c.k", "b.m, a.t"]),
+        [(); 2].map(|()| dice.pick(AGGREGATES)).join(", "),
+    );
+    let sets = dice.pick(&["", "", "rollup", "cube"]);
+    format!(
+        "select {keys}, {aggregates} from q a join r b on b.id = a.k join {third} \
+             where {filter} group by {sets} ({keys})"
+    )
+}
+
 fn guarded_join(dice: &mut Dice) -> String {
     let on = dice.pick(FALLIBLE);
     format!("select a.id, b.id from p a join q b on a.l = b.l and ({on})")
@@ -343,7 +497,9 @@ fn aggregation(dice: &mut Dice) -> String {
     let from = from(dice, aliases, &["inner", "inner", "left", "right", "full"]);
     let aggregates: Vec<&str> = (0..=dice.roll(3)).map(|_| dice.pick(AGGREGATES)).collect();
     let aggregates = aggregates.join(", ");
-    match dice.pick(&["", "b.t", "b.t, a.t", "b.id", "a.n, b.k", "a.i % 2"]) {
+    match dice.pick(&[
+        "", "b.t", "b.t, a.t", "b.id", "a.n, b.k", "a.i % 2", "6 / a.k",
+    ]) {
         "" => format!("select {aggregates} from {from}"),
         keys => format!("select {keys}, {aggregates} from {from} group by {keys}"),
     }
@@ -415,6 +571,14 @@ fn tables(dice: &mut Dice, runner: &mut Runner) -> Relations {
             keys: constraints.collect(),
         };
         let id = runner.add(name, BTreeSet::new(), ItemKind::Table(table));
+        runner.rows.insert(
+            id,
+            dice.pick(if name == "r" {
+                &[10, 10, 100]
+            } else {
+                &[100, 100_000, 1_000_000]
+            }),
+        );
         let rows = Arc::new(relations.eval(&mir).unwrap());
         relations.0.insert(id, Relation { types, keys, rows });
     }
@@ -442,9 +606,18 @@ fn check(seeds: u64, query: fn(&mut Dice) -> String, rules: &[&str]) {
                 planner::mir::bind_settings(&mut mir, &berlin);
             }
             let Ok(expected) = relations.eval(&mir) else {
+                // The arguments of aggregates are evaluated for exactly the rows of the join.
+                if rules.contains(&"eager_aggregation") {
+                    for (rule, after) in maintained_steps(mir, &runner.rows) {
+                        assert!(
+                            relations.eval(&after).is_err(),
+                            "{rule} loses an error, seed {seed}: {sql}"
+                        );
+                    }
+                }
                 continue;
             };
-            for (rule, after) in maintained_steps(mir.clone(), Zone::Utc) {
+            for (rule, after) in maintained_steps(mir.clone(), &runner.rows) {
                 *fired.entry(rule).or_default() += usize::from(!expected.is_empty());
                 let text = explain_mir(&after, &NoNames);
                 let rows = relations.eval(&after);
@@ -455,7 +628,9 @@ fn check(seeds: u64, query: fn(&mut Dice) -> String, rules: &[&str]) {
                 types: mir.types(),
                 preferred_key: None,
             };
-            let oracle = CatalogOracle::new(&runner.catalog, &Sql);
+            let mut oracle = CatalogOracle::new(&runner.catalog, &Sql);
+            let shard_rows = |shard: ShardId| runner.rows[&GlobalId(shard.0)];
+            oracle.shard_rows = &shard_rows;
             let exec = optimize_dataflow("v", mir, &spec, &oracle, CLUSTER).expect(&sql);
             let mut dataflow = exec.dataflow;
             let has_range = explain_dataflow(&dataflow, &NoNames).contains("RangeJoin");
@@ -521,4 +696,33 @@ fn chains_of_dimensions_have_the_same_rows() {
 #[test]
 fn chains_of_left_joins_have_the_same_rows() {
     check(30, chain, &["left_join_chains"]);
+}
+
+#[test]
+fn shifted_asof_joins_choose_the_same_rows() {
+    check(20, shifted_asof_join, &["asof_joins"]);
+}
+
+#[test]
+fn joins_on_subqueries_have_the_same_rows() {
+    check(15, join_on_subquery, &["subquery_keys"]);
+}
+
+#[test]
+fn limited_ranks_give_the_same_rows() {
+    check(20, ranking, &["rank_demand"]);
+}
+
+#[test]
+fn summaries_of_partitions_give_the_same_rows() {
+    check(15, whole_partitions, &["partition_summaries"]);
+}
+
+#[test]
+fn stars_have_the_same_aggregates() {
+    check(
+        30,
+        star,
+        &["late_dimensions", "grouping_sets", "eager_aggregation"],
+    );
 }

@@ -14,6 +14,7 @@ use super::partial::Partial;
 use crate::transform::equivalences::offsets;
 use crate::transform::facts;
 use crate::transform::join_fusion::join;
+use crate::transform::scalars::shifted;
 use plan::mir::Id;
 use plan::{Mir, ScalarExpr};
 use planner::mir::{boxed, expr};
@@ -53,13 +54,6 @@ impl Lineage {
         expr::substitute(&mut e, &|c| self.0[c].clone().expect("of the source"));
         Origin::Source(e)
     }
-}
-
-/// The expression over the columns that follow `width` others.
-pub fn shifted(e: &ScalarExpr, width: usize) -> ScalarExpr {
-    let mut e = e.clone();
-    e.permute(&|c| c + width);
-    e
 }
 
 /// Whether linear operators lead from the plan down to the source; with a `column`, along that one.
@@ -221,8 +215,8 @@ fn joined(
             Origin::Others => member.permute(&moved),
             Origin::Source(e) => {
                 let key = partial.key(e)?;
+                *member = shifted(&key, start);
                 partial.join_keys.insert(key);
-                *member = ScalarExpr::Column(start + key);
             }
             Origin::Both => return None,
         }

@@ -11,20 +11,19 @@
 //! sum(CASE WHEN s.z THEN o.x END)    sum(CASE WHEN s.z THEN sum(o.x) END)
 //! ```
 //!
-//! Sums and products of integers are computed as numerics, so only the final result can overflow. A
-//! sum has the largest scale of its terms, and a product the sum of the scales, so the result's
-//! scale stays. A product is split only if its factors have declared scales. That rules out
-//! rounding, and infinities, for which `(0 + 1) * y` is not `0 * y + 1 * y`.
+//! Sums of integers are computed as numerics, so only the final result can overflow. A sum has the
+//! largest scale of its terms, so the result's scale stays. `polynomial` takes arithmetic apart.
 
-use super::carry::{Lineage, Origin, PlanWithPartials, shifted};
+use super::carry::{Lineage, Origin, PlanWithPartials};
 use super::partial::Partial;
+use super::polynomial::{IntegerStep, Polynomial, Term, add, multiply};
 use crate::transform::scalars::{
-    as_number, call, case, int8, numeric_call, parts, to_numeric, unwidened,
+    call, case, error_of, int8, numeric, numeric_call, shifted, to_numeric, unless_failed,
+    unwidened,
 };
 use plan::agg::{AggregateFunc, TwoStep};
 use plan::{AggregateExpr, Mir, ScalarExpr};
 use planner::mir::{boxed, expr};
-use repr::numeric::SCALE_MAX;
 use repr::{ColumnType, Datum, SqlType};
 
 const SUM: AggregateFunc = AggregateFunc::SumDecimal { scale: None };
@@ -40,7 +39,7 @@ pub enum Split {
 
 impl Split {
     /// The aggregate that combines partial results. Partial sums must be numerics.
-    pub fn total(self, expr: ScalarExpr) -> AggregateExpr {
+    fn total(self, expr: ScalarExpr) -> AggregateExpr {
         let func = match self {
             Split::Count => AggregateFunc::SumInt8,
             Split::Sum => SUM,
@@ -115,8 +114,38 @@ pub fn combine(
     Some(reduce_as(input.mir, group_key, totals, aggregates))
 }
 
+/// The partial result of an aggregate of `argument`, as [`combined`] reads it.
+pub fn first_step(aggregate: &AggregateExpr, argument: ScalarExpr) -> AggregateExpr {
+    let two_step = TwoStep::of(&aggregate.func);
+    AggregateExpr {
+        func: two_step.map_or_else(|| aggregate.func.clone(), AggregateFunc::Partial),
+        expr: argument,
+        distinct: aggregate.distinct,
+    }
+}
+
+/// The Reduce over `input`, whose last columns are the partial results of `aggregates`.
+pub fn combined(
+    input: Mir,
+    group_key: Vec<ScalarExpr>,
+    aggregates: &[AggregateExpr],
+) -> Option<Mir> {
+    let types = input.types();
+    let partials = (types.len() - aggregates.len()..types.len()).map(ScalarExpr::Column);
+    let totals = aggregates.iter().zip(partials).map(|(aggregate, partial)| {
+        let split = Split::of(aggregate)?;
+        let expr = match split {
+            Split::Sum => to_numeric(partial, &types)?,
+            Split::Count | Split::Idempotent(_) | Split::TwoStep(_) => partial,
+        };
+        Some(split.total(expr))
+    });
+    let totals = totals.collect::<Option<_>>()?;
+    Some(reduce_as(input, group_key, totals, aggregates))
+}
+
 /// A Reduce that computes `totals`, with the types of the aggregates that they stand for.
-pub fn reduce_as(
+fn reduce_as(
     input: Mir,
     group_key: Vec<ScalarExpr>,
     totals: Vec<AggregateExpr>,
@@ -155,7 +184,7 @@ impl Terms<'_> {
     /// A value that has to be the same for all rows of a group of the source.
     fn key(&mut self, e: &ScalarExpr) -> Option<ScalarExpr> {
         match self.lineage.origin(e) {
-            Origin::Source(e) => self.partial.key(e).map(ScalarExpr::Column),
+            Origin::Source(e) => self.partial.key(e),
             Origin::Others => Some(shifted(e, self.partial.arity())),
             Origin::Both => None,
         }
@@ -171,7 +200,7 @@ impl Terms<'_> {
             let (then, els) = (self.of_group(split, then)?, self.of_group(split, els)?);
             return Some(case(cond, then, els));
         }
-        self.of_product(split, e)
+        self.of_polynomial(split, e)
     }
 
     fn of_one_origin(&mut self, split: &Split, e: &ScalarExpr) -> Option<ScalarExpr> {
@@ -190,86 +219,74 @@ impl Terms<'_> {
             Origin::Others if matches!(split, Split::TwoStep(_)) => None,
             Origin::Others => {
                 let all = ScalarExpr::bool(true);
-                let mut rows = self.partial.aggregate(AggregateFunc::Count, all)?;
-                if matches!(split, Split::Sum) {
-                    rows = numeric_call("cast_int8_to_numeric", vec![rows]);
-                }
-                self.times(split, rows, &e)
+                let rows = self.partial.aggregate(AggregateFunc::Count, all)?;
+                let value = self.key(&e)?;
+                Some(if matches!(split, Split::Sum) {
+                    multiply(numeric_call("cast_int8_to_numeric", vec![rows]), value)
+                } else {
+                    case(expr::is_not_null(value), rows, int8(0))
+                })
             }
             Origin::Both => None,
         }
     }
 
-    fn of_product(&mut self, split: &Split, e: &ScalarExpr) -> Option<ScalarExpr> {
-        let factors = factors(e);
-        if factors.len() < 2 || scale_max(e, self.types)? > u32::from(SCALE_MAX) {
-            return None;
+    /// A count or a sum of arithmetic over the source and other inputs.
+    fn of_polynomial(&mut self, split: &Split, e: &ScalarExpr) -> Option<ScalarExpr> {
+        let polynomial = Polynomial::of(e, self.lineage, self.types)?;
+        let mut sums = vec![];
+        for term in polynomial.terms() {
+            let own = self.of_one_origin(&Split::Sum, &polynomial.summand(term))?;
+            sums.push(self.times(own, term)?);
         }
-        let (mut own, mut others) = (vec![], vec![]);
-        for factor in factors {
-            let factor = to_numeric(factor.clone(), self.types)?;
-            match self.lineage.origin(&factor) {
-                Origin::Source(_) => own.push(factor),
-                Origin::Others => others.push(factor),
-                Origin::Both => return None,
+        let mut sum = sums.into_iter().reduce(add)?;
+        for step in polynomial.integer_steps() {
+            for extreme in [AggregateFunc::Min, AggregateFunc::Max] {
+                let error = error_of(self.step_at(step, extreme)?);
+                sum = unless_failed(error, sum, SqlType::Numeric(None));
             }
         }
-        let own = own.into_iter().reduce(multiply)?;
-        if matches!(split, Split::Idempotent(_) | Split::TwoStep(_)) {
-            return None;
-        }
-        let partial = self.of_one_origin(split, &own)?;
-        match others.into_iter().reduce(multiply) {
-            Some(others) => self.times(split, partial, &others),
-            None => Some(partial),
-        }
-    }
-
-    /// A partial count or sum, after each of its values was multiplied by `factor`.
-    fn times(
-        &mut self,
-        split: &Split,
-        partial: ScalarExpr,
-        factor: &ScalarExpr,
-    ) -> Option<ScalarExpr> {
-        let factor = self.key(factor)?;
         match split {
-            Split::Count => Some(case(expr::is_not_null(factor), partial, int8(0))),
-            Split::Sum => Some(multiply(partial, factor)),
+            Split::Sum => Some(sum),
+            Split::Count => {
+                let count =
+                    self.of_one_origin(split, &polynomial.summand(&polynomial.terms()[0]))?;
+                Some(case(expr::is_not_null(sum), count, int8(0)))
+            }
             Split::Idempotent(_) | Split::TwoStep(_) => None,
         }
     }
-}
 
-fn multiply(a: ScalarExpr, b: ScalarExpr) -> ScalarExpr {
-    numeric_call("decimal_mul", vec![a, b])
-}
-
-fn factors(e: &ScalarExpr) -> Vec<&ScalarExpr> {
-    match parts(unwidened(e)) {
-        Some(("int2mul" | "int4mul" | "int8mul" | "decimal_mul", args)) => {
-            args.iter().flat_map(factors).collect()
+    /// The result of the step for the least or the greatest value of the group.
+    fn step_at(
+        &mut self,
+        step: &IntegerStep,
+        extreme: fn(SqlType) -> AggregateFunc,
+    ) -> Option<ScalarExpr> {
+        let mut values = vec![];
+        for term in &step.terms {
+            let own = match term.own.as_ref().map(unwidened) {
+                Some(own) => {
+                    let split = Split::Idempotent(extreme(own.typ(self.types).ty));
+                    let value = self.of_one_origin(&split, own)?;
+                    to_numeric(value, &self.partial.reduce()?.types())?
+                }
+                None => numeric(1.into()),
+            };
+            values.push(self.times(own, term)?);
         }
-        _ => vec![e],
+        Some(call(
+            step.cast,
+            vec![values.into_iter().reduce(add)?],
+            step.ty.clone(),
+        ))
     }
-}
 
-/// The largest scale of an exact number that cannot be infinite.
-fn scale_max(e: &ScalarExpr, types: &[ColumnType]) -> Option<u32> {
-    let e = unwidened(e);
-    if let Some(number) = as_number(e) {
-        return Some(number.scale().into());
-    }
-    let of = |e: &ScalarExpr| scale_max(e, types);
-    match (parts(e), e.typ(types).ty) {
-        (_, SqlType::Int16 | SqlType::Int32 | SqlType::Int64) => Some(0),
-        (Some(("decimal_mul", [a, b])), _) => of(a)?.checked_add(of(b)?),
-        (Some(("decimal_add" | "decimal_sub" | "coalesce", args)), _) => {
-            args.iter().try_fold(0, |max, arg| Some(of(arg)?.max(max)))
+    /// The term with this value in place of its own factor.
+    fn times(&mut self, own: ScalarExpr, term: &Term) -> Option<ScalarExpr> {
+        match &term.others {
+            Some(others) => Some(multiply(own, self.key(others)?)),
+            None => Some(own),
         }
-        (None, SqlType::Numeric(Some(typmod))) if matches!(e, ScalarExpr::Column(_)) => {
-            Some(u32::try_from(typmod.scale).unwrap_or(0))
-        }
-        _ => None,
     }
 }

@@ -2,13 +2,13 @@
 
 use crate::transform::facts::equal_is_identical;
 use crate::transform::inline_lets::get_local;
-use crate::transform::scalars::{as_number, case, int8, place};
+use crate::transform::scalars::{case, error_of, int8, or_null, place, unless_failed, unwidened};
 use plan::agg::AggregateFunc;
 use plan::mir::Id;
 use plan::scalar::EvalCtx;
-use plan::{AggregateExpr, Func, Mir, ScalarExpr};
+use plan::{AggregateExpr, Mir, ScalarExpr};
 use planner::mir::{boxed, expr};
-use repr::{Datum, Numeric, PgTimestamp, RowArena, SqlType};
+use repr::{Datum, RowArena, SqlType};
 use std::collections::BTreeSet;
 
 /// With more join keys, as at the center of a star join, few rows agree in all of them.
@@ -24,7 +24,7 @@ pub struct Partial {
     keys: Vec<ScalarExpr>,
     aggregates: Vec<AggregateExpr>,
     /// The keys that joins read.
-    pub join_keys: BTreeSet<usize>,
+    pub join_keys: BTreeSet<ScalarExpr>,
     /// Whether the source is joined to something that can change.
     pub has_partner: bool,
 }
@@ -66,23 +66,38 @@ impl Partial {
         })
     }
 
-    /// The column of a key, unless grouping by it could fail or change its value.
-    pub fn key(&mut self, key: ScalarExpr) -> Option<usize> {
+    /// A key as an expression over the partial results, unless grouping by it could change its value.
+    pub fn key(&mut self, key: ScalarExpr) -> Option<ScalarExpr> {
         let ty = key.typ(&self.rows.as_ref()?.types()).ty;
-        let is_exact = equal_is_identical(&ty) || expr::as_call(&key, "key_canonical").is_some();
-        (is_exact && is_safe(&key)).then(|| place(&mut self.keys, key))
+        if !equal_is_identical(&ty) && expr::as_call(&key, "key_canonical").is_none() {
+            return None;
+        }
+        let column = place(&mut self.keys, or_null(key.clone(), ty.clone()));
+        Some(self.with_error_of(key, column, ty))
     }
 
-    /// The column of an aggregate, unless its argument can fail.
-    pub fn aggregate(&mut self, func: AggregateFunc, expr: ScalarExpr) -> Option<ScalarExpr> {
-        is_safe(&expr).then(|| {
-            let aggregate = AggregateExpr {
-                func,
-                expr,
-                distinct: false,
-            };
-            ScalarExpr::Column(self.keys.len() + place(&mut self.aggregates, aggregate))
-        })
+    /// An aggregate as an expression over the partial results.
+    pub fn aggregate(&mut self, func: AggregateFunc, argument: ScalarExpr) -> Option<ScalarExpr> {
+        let (ty, output) = (
+            argument.typ(&self.rows.as_ref()?.types()).ty,
+            func.output_type(),
+        );
+        let aggregate = AggregateExpr {
+            func,
+            expr: or_null(argument.clone(), ty),
+            distinct: false,
+        };
+        let column = self.keys.len() + place(&mut self.aggregates, aggregate);
+        Some(self.with_error_of(argument, column, output))
+    }
+
+    /// Reads a column, or raises the error that `e` has for the rows of the group.
+    fn with_error_of(&mut self, e: ScalarExpr, column: usize, ty: SqlType) -> ScalarExpr {
+        if !expr::can_error(&e) {
+            return ScalarExpr::Column(column);
+        }
+        let error = place(&mut self.keys, error_of(unwidened(&e).clone()));
+        unless_failed(ScalarExpr::Column(error), ScalarExpr::Column(column), ty)
     }
 
     /// The columns for one row of NULLs, with which an outer join pads a row without a partner.
@@ -110,9 +125,13 @@ impl Partial {
         keys.chain(aggregates).collect()
     }
 
-    /// Whether groups may be large. They have one row if the keys include a unique key. If they
-    /// include all of it but a small integer, that is taken to number the few lines of a document.
     pub fn pays(&self) -> bool {
+        self.has_partner && self.join_keys.len() <= JOIN_KEYS_MAX && self.may_have_large_groups()
+    }
+
+    /// Groups have one row if the keys include a unique key. If they include all of it but a small
+    /// integer, that is taken to number the few lines of a document.
+    pub fn may_have_large_groups(&self) -> bool {
         let Some(rows) = &self.rows else { return false };
         let types = rows.types();
         let is_grouped = |c: &usize| {
@@ -127,46 +146,6 @@ impl Partial {
             key.is_empty()
                 || (key.iter().any(is_grouped) && key.iter().all(|c| is_grouped(c) || is_number(c)))
         };
-        self.has_partner
-            && self.join_keys.len() <= JOIN_KEYS_MAX
-            && !rows.keys().iter().any(leaves_few)
-    }
-}
-
-/// Whether the expression may be evaluated for rows that the query never evaluates it for.
-fn is_safe(e: &ScalarExpr) -> bool {
-    let by_itself = match e {
-        ScalarExpr::Call { func, args, ty } => !func.can_error || is_safe_call(*func, args, ty),
-        ScalarExpr::Literal(value, _) => value.is_ok(),
-        ScalarExpr::Unmaterializable(_) => false,
-        ScalarExpr::Column(_) | ScalarExpr::Param(..) | ScalarExpr::If { .. } => true,
-    };
-    by_itself && e.children().into_iter().all(is_safe)
-}
-
-/// Calls that cannot fail with these constants, or only for numerics of 131,072 digits and times
-/// around 4713 BC.
-fn is_safe_call(func: Func, args: &[ScalarExpr], ty: &SqlType) -> bool {
-    let accepts = |time: Datum<'_>, time_type: SqlType| {
-        let mut args = args.to_vec();
-        args[1] = ScalarExpr::literal(time, time_type);
-        args.iter().all(|arg| arg.as_literal().is_some())
-            && ScalarExpr::call(func, args, ty.clone())
-                .eval(&EvalCtx::default(), &[], &RowArena::new())
-                .is_ok()
-    };
-    match func.name() {
-        "decimal_add" | "decimal_sub" | "decimal_mul" => true,
-        "int2div" | "int4div" | "int8div" | "int2mod" | "int4mod" | "int8mod" | "decimal_div" => {
-            as_number(&args[1]).is_some_and(|divisor| divisor > Numeric::ZERO)
-        }
-        "timestamp_trunc" | "timestamp_bin" | "extract_timestamp" => {
-            accepts(Datum::Timestamp(PgTimestamp(0)), SqlType::Timestamp(None))
-        }
-        "timestamptz_trunc" | "timestamptz_bin" | "extract_timestamptz" => {
-            let ty = SqlType::TimestampTz(None);
-            accepts(Datum::TimestampTz(PgTimestamp(0)), ty)
-        }
-        _ => false,
+        !rows.keys().iter().any(leaves_few)
     }
 }

@@ -20,8 +20,9 @@
 //! All this holds in UTC only: in other zones, days differ in length.
 
 use super::MZ_NOW;
-use super::columns::{Columns, call, compare, when};
+use super::columns::{Columns, call, compare};
 use crate::transform::Zone;
+use crate::transform::scalars::{case, text};
 use plan::{Func, ScalarExpr};
 use repr::time::{
     DateField, UNIX_TO_PG_EPOCH_USECS, USECS_PER_DAY, USECS_PER_HOUR, USECS_PER_MINUTE,
@@ -35,7 +36,7 @@ pub(super) const HORIZON: Timestamp = 253_402_300_800_000_000;
 /// Steps of one clock that add months. Each multiplies the number of crossings by seven.
 const MONTH_STEPS_MAX: usize = 2;
 
-const TIMESTAMP: SqlType = SqlType::Timestamp(None);
+pub(super) const TIMESTAMP: SqlType = SqlType::Timestamp(None);
 
 /// The units of `date_trunc`, with their months, days and microseconds.
 const UNITS: [(DateField, i32, i32, i64); 9] = [
@@ -51,7 +52,8 @@ const UNITS: [(DateField, i32, i32, i64); 9] = [
 ];
 
 impl Zone {
-    fn is_utc_for(self, func: Func) -> bool {
+    /// Whether the function computes in UTC, or does not depend on the zone.
+    pub(crate) fn is_utc_for(self, func: Func) -> bool {
         match func.settings() {
             Some(settings) => *settings == FormatCtx::default(),
             None => self == Zone::Utc || !func.session_dependent(),
@@ -93,6 +95,7 @@ pub(super) struct Clock {
 }
 
 /// A function of a timestamp. The operands do not depend on the time.
+#[derive(PartialEq)]
 enum Step {
     /// Adds an interval without months.
     Shift(ScalarExpr),
@@ -166,6 +169,18 @@ impl Clock {
         self.then(Step::Shift(span))
     }
 
+    /// Whether the two clocks differ only by intervals of a fixed length that are added last.
+    pub fn is_parallel_to(&self, other: &Clock) -> bool {
+        let [a, b] = [self, other].map(|clock| {
+            clock
+                .steps
+                .iter()
+                .rev()
+                .skip_while(|step| matches!(step, Step::Shift(_)))
+        });
+        a.eq(b)
+    }
+
     /// Whether the clock never goes back.
     pub fn is_monotone(&self) -> bool {
         self.month_steps() == 0
@@ -197,7 +212,7 @@ impl Clock {
                 [time],
                 SqlType::MzTimestamp,
             );
-            when(is_early, mz_timestamp(0), cast)
+            case(is_early, mz_timestamp(0), cast)
         };
         times.into_iter().map(logical).collect()
     }
@@ -211,10 +226,10 @@ impl Clock {
         });
         let is = |op, limit| compare(op, value.clone(), limit);
         let [early, late] = [PgTimestamp::NEG_INFINITY, PgTimestamp::INFINITY].map(timestamp);
-        when(
+        case(
             is("le", last.clone()),
-            when(is("lt", first), early, value.clone()),
-            when(is("gt", last), late, ScalarExpr::null(TIMESTAMP)),
+            case(is("lt", first), early, value.clone()),
+            case(is("gt", last), late, ScalarExpr::null(TIMESTAMP)),
         )
     }
 
@@ -287,7 +302,7 @@ impl Step {
                 // From the 28th on, the day four days later is in the next month.
                 let month = trunc("month", plus(first.clone(), interval(0, 4, 0)));
                 let is_late = compare("gt", month, first.clone());
-                let late = when(is_late, first.clone(), ScalarExpr::null(TIMESTAMP));
+                let late = case(is_late, first.clone(), ScalarExpr::null(TIMESTAMP));
                 let late = ScalarExpr::Column(columns.add(late, TIMESTAMP));
                 let again = (1..=3).map(|days| plus(late.clone(), interval(0, days, 0)));
                 let again = again.flat_map(|time| [trunc("day", time.clone()), time]);
@@ -301,7 +316,7 @@ pub(super) fn mz_timestamp(time: Timestamp) -> ScalarExpr {
     ScalarExpr::literal(Datum::MzTimestamp(time), SqlType::MzTimestamp)
 }
 
-pub(super) fn interval(months: i32, days: i32, micros: i64) -> ScalarExpr {
+fn interval(months: i32, days: i32, micros: i64) -> ScalarExpr {
     let span = Interval::new(months, days, micros);
     ScalarExpr::literal(Datum::Interval(span), SqlType::Interval)
 }
@@ -317,7 +332,7 @@ fn negated(span: ScalarExpr) -> ScalarExpr {
     call("interval_um", [span], SqlType::Interval)
 }
 
-pub(super) fn plus(time: ScalarExpr, span: ScalarExpr) -> ScalarExpr {
+fn plus(time: ScalarExpr, span: ScalarExpr) -> ScalarExpr {
     call("timestamp_pl_interval", [time, span], TIMESTAMP)
 }
 
@@ -325,16 +340,12 @@ fn minus(time: ScalarExpr, span: ScalarExpr) -> ScalarExpr {
     call("timestamp_mi_interval", [time, span], TIMESTAMP)
 }
 
-pub(super) fn timestamp(time: PgTimestamp) -> ScalarExpr {
+fn timestamp(time: PgTimestamp) -> ScalarExpr {
     ScalarExpr::literal(Datum::Timestamp(time), TIMESTAMP)
 }
 
 fn since_1970(micros: i64) -> ScalarExpr {
     timestamp(PgTimestamp(micros - UNIX_TO_PG_EPOCH_USECS))
-}
-
-fn text(text: &str) -> ScalarExpr {
-    ScalarExpr::literal(Datum::String(text), SqlType::Text)
 }
 
 fn as_text(e: &ScalarExpr) -> Option<&str> {

@@ -1,5 +1,6 @@
 //! Columns that are computed for a temporal filter, and constructors of expressions.
 
+use crate::transform::scalars::{case, place};
 use plan::{Func, Mir, ScalarExpr};
 use planner::mir::boxed;
 use repr::SqlType;
@@ -21,13 +22,13 @@ impl Columns {
         }
     }
 
-    /// Appends a column and returns its position.
+    /// Appends a column unless it exists, and returns its position.
     pub fn add(&mut self, value: ScalarExpr, ty: SqlType) -> usize {
-        self.scalars.push(match self.guard {
-            Some(guard) => when(ScalarExpr::Column(guard), value, ScalarExpr::null(ty)),
+        let value = match self.guard {
+            Some(guard) => case(ScalarExpr::Column(guard), value, ScalarExpr::null(ty)),
             None => value,
-        });
-        self.arity + self.scalars.len() - 1
+        };
+        self.arity + place(&mut self.scalars, value)
     }
 
     /// Evaluates the columns that are added from now on only where the condition is true as well.
@@ -59,12 +60,4 @@ pub(super) fn call(
 
 pub(super) fn compare(name: &str, left: ScalarExpr, right: ScalarExpr) -> ScalarExpr {
     call(name, [left, right], SqlType::Bool)
-}
-
-pub(super) fn when(cond: ScalarExpr, then: ScalarExpr, els: ScalarExpr) -> ScalarExpr {
-    ScalarExpr::If {
-        cond: Box::new(cond),
-        then: Box::new(then),
-        els: Box::new(els),
-    }
 }

@@ -1,10 +1,11 @@
 //! Comparisons of the time with a value of the row.
 
-use super::MZ_NOW;
-use super::clock::{Clock, Crossing};
-use super::columns::{Columns, call, compare, when};
-use super::saturating::{Sign, add_days, add_micros};
+use super::clock::{Clock, Crossing, TIMESTAMP};
+use super::columns::{Columns, call, compare};
+use super::{MZ_NOW, is_continuous};
 use crate::transform::Zone;
+use crate::transform::saturating::{Sign, add_days, add_micros};
+use crate::transform::scalars::{case, or_null, parts};
 use plan::{Func, ScalarExpr};
 use planner::mir::expr;
 use repr::{Datum, SqlType};
@@ -12,6 +13,7 @@ use repr::{Datum, SqlType};
 /// The comparisons that are true on one side of a value, or at it.
 const BOUNDING: [&str; 5] = ["lt", "le", "eq", "ge", "gt"];
 const OTHERS: [&str; 3] = ["ne", "is_distinct_from", "is_not_distinct_from"];
+const DIFFERENCES: [&str; 3] = ["date_mi", "timestamp_mi", "timestamptz_mi"];
 
 /// `time <op> value`, where the value does not depend on the time.
 pub(super) struct Comparison {
@@ -36,7 +38,7 @@ impl Comparison {
         let ScalarExpr::Call { func, args, ty, .. } = time else {
             return None;
         };
-        if ["date_mi", "timestamp_mi", "timestamptz_mi"].contains(&func.name()) {
+        if DIFFERENCES.contains(&func.name()) {
             return Comparison::of_difference(args, op, value, zone);
         }
         Some(Comparison {
@@ -69,13 +71,28 @@ impl Comparison {
             };
             // Intervals are compared with months of 30 days.
             let micros = span.justified_usecs();
-            add_micros(zone.timestamp_of(value.clone(), ty), sign, micros)?
+            add_micros(
+                zone.timestamp_of(value.clone(), ty),
+                &TIMESTAMP,
+                sign,
+                micros,
+            )?
         };
         Some(Comparison {
             clock: Some(Clock::of(time, zone)?),
             op,
             value,
         })
+    }
+
+    /// Makes the value NULL where it fails.
+    pub fn ignore_errors(&mut self) {
+        let ty = if self.clock.is_some() {
+            TIMESTAMP
+        } else {
+            SqlType::MzTimestamp
+        };
+        self.value = or_null(self.value.clone(), ty);
     }
 
     /// Whether a dataflow maintains the comparison as it is.
@@ -130,15 +147,9 @@ impl Comparison {
 
 /// A comparison in which one side reads the time, as (that side, operator, the other side).
 fn sides(e: &ScalarExpr) -> Option<(&ScalarExpr, Func, &ScalarExpr)> {
-    let ScalarExpr::Call { func, args, .. } = e else {
+    let ([left, right], ScalarExpr::Call { func, .. }) = (operands(e)?, e) else {
         return None;
     };
-    let [left, right] = args.as_slice() else {
-        return None;
-    };
-    if !BOUNDING.contains(&func.name()) && !OTHERS.contains(&func.name()) {
-        return None;
-    }
     match (left.contains_mz_now(), right.contains_mz_now()) {
         (true, false) => Some((left, *func, right)),
         (false, true) => Some((right, func.commuted()?, left)),
@@ -146,23 +157,70 @@ fn sides(e: &ScalarExpr) -> Option<(&ScalarExpr, Func, &ScalarExpr)> {
     }
 }
 
-/// For a comparison with a choice between values, such as `coalesce(ended, now()) > x`: a condition
-/// that compares each of them. It has the same boundaries, not the same value.
+/// The operands, if this is a comparison.
+fn operands(e: &ScalarExpr) -> Option<&[ScalarExpr; 2]> {
+    let (name, args) = parts(e)?;
+    args.try_into()
+        .ok()
+        .filter(|_| BOUNDING.contains(&name) || OTHERS.contains(&name))
+}
+
+/// Whether the expression compares two clocks that are always equally far apart.
+pub(super) fn is_constant(e: &ScalarExpr, zone: Zone) -> bool {
+    let are_parallel = |a: &ScalarExpr, b: &ScalarExpr| {
+        let clocks = Clock::of(a, zone).zip(Clock::of(b, zone));
+        *a == MZ_NOW && *b == MZ_NOW || clocks.is_some_and(|(a, b)| a.is_parallel_to(&b))
+    };
+    match sides(e).and_then(|(time, ..)| parts(time)) {
+        Some((name, [a, b])) if DIFFERENCES.contains(&name) => are_parallel(a, b),
+        _ => operands(e).is_some_and(|[a, b]| are_parallel(a, b)),
+    }
+}
+
+/// Whether one side of the comparison is a choice between times, and the other has no time.
+pub(super) fn is_plain_choice(e: &ScalarExpr) -> bool {
+    sides(e).is_some_and(|(time, ..)| first_choice(time) == Some(time))
+}
+
+/// For a comparison with a choice between times in it, such as `coalesce(ended, now()) > x`: a
+/// condition that compares each of them. It has the same boundaries, not the same value.
 pub(super) fn by_cases(e: &ScalarExpr) -> Option<ScalarExpr> {
-    let (time, op, value) = sides(e)?;
-    let case = |time: &ScalarExpr| compare(op.name(), time.clone(), value.clone());
-    match time {
-        ScalarExpr::If { cond, then, els } => Some(when((**cond).clone(), case(then), case(els))),
-        ScalarExpr::Call { func, args, .. }
-            if ["coalesce", "least", "greatest"].contains(&func.name()) =>
-        {
-            let timed = args.iter().filter(|a| a.contains_mz_now());
-            Some(expr::or(timed.map(case).collect()))
+    let choice = operands(e)?.iter().find_map(first_choice)?;
+    let with = |chosen: &ScalarExpr| {
+        let mut e = e.clone();
+        e.visit_mut_post(&mut |part| {
+            if part == choice {
+                part.clone_from(chosen);
+            }
+        });
+        e
+    };
+    if let ScalarExpr::If { cond, then, els } = choice {
+        return Some(case((**cond).clone(), with(then), with(els)));
+    }
+    let (name, args) = parts(choice)?;
+    let mut cases = Vec::from_iter(args.iter().map(with));
+    // Unless its result is compared directly, it also matters when another argument is the extreme.
+    if name != "coalesce" && !is_plain_choice(e) {
+        for (i, a) in args.iter().enumerate() {
+            cases.extend(
+                args[..i]
+                    .iter()
+                    .map(|b| compare("lt", a.clone(), b.clone())),
+            );
         }
-        ScalarExpr::Call { .. }
-        | ScalarExpr::Column(_)
-        | ScalarExpr::Literal(..)
-        | ScalarExpr::Param(..)
-        | ScalarExpr::Unmaterializable(_) => None,
+    }
+    cases.retain(ScalarExpr::contains_mz_now);
+    Some(expr::or(cases))
+}
+
+/// The outermost CASE, COALESCE, LEAST or GREATEST whose value changes with the time.
+fn first_choice(e: &ScalarExpr) -> Option<&ScalarExpr> {
+    if !is_continuous(e) {
+        return None;
+    }
+    match (e, parts(e)) {
+        (ScalarExpr::If { .. }, _) | (_, Some(("coalesce" | "least" | "greatest", _))) => Some(e),
+        _ => e.children().into_iter().find_map(first_choice),
     }
 }

@@ -7,7 +7,7 @@ use plan::scalar::EvalCtx;
 use plan::{Mir, ScalarExpr};
 use planner::mir::time::replace_now;
 use repr::time::{UNIX_TO_PG_EPOCH_USECS, USECS_PER_DAY, USECS_PER_HOUR};
-use repr::{Datum, Diff, Level, PgTimestamp, Row, SqlState, SqlType, Timestamp};
+use repr::{Datum, Diff, Level, PgTimestamp, Row, SqlError, SqlState, SqlType, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// 2023-02-27 in days since 1970.
@@ -42,7 +42,7 @@ fn times() -> impl Iterator<Item = Timestamp> {
     hours.flat_map(|time| [-1, 0, 1].map(|micros| (time + micros) as Timestamp))
 }
 
-fn query_at(mut mir: Mir, time: Timestamp) -> Vec<(Row, Diff)> {
+fn query_at(mut mir: Mir, time: Timestamp) -> Result<Vec<(Row, Diff)>, SqlError> {
     let now = Datum::TimestampTz(PgTimestamp(time as i64 - UNIX_TO_PG_EPOCH_USECS));
     let now = ScalarExpr::literal(now, SqlType::TimestampTz(None));
     replace_now(&mut mir, &|| Some(now.clone()));
@@ -52,7 +52,7 @@ fn query_at(mut mir: Mir, time: Timestamp) -> Vec<(Row, Diff)> {
         limits: Limits::NONE,
         time: Some(time),
     };
-    eval(&mir, &env).expect("the query has an answer")
+    eval(&mir, &env)
 }
 
 fn check(condition: &str) -> bool {
@@ -67,7 +67,11 @@ fn check_query(sql: &str) -> bool {
     for time in times() {
         let rows = lir_interpreter::content(&dataflow, &BTreeMap::new(), time);
         let rows = rows.unwrap_or_else(|e| panic!("{sql} at {time}: {e}"));
-        assert_eq!(rows, query_at(mir.clone(), time), "{sql} at {time}");
+        assert_eq!(
+            Ok(&rows),
+            query_at(mir.clone(), time).as_ref(),
+            "{sql} at {time}"
+        );
         answers.insert(rows);
     }
     answers.len() > 1
@@ -139,6 +143,11 @@ fn conditions_may_hold_in_several_periods() {
         "(ts > now() - span) is not true",
         "coalesce(tz, now()) >= timestamptz '2023-03-29'",
         "least(tz, now()) = tz",
+        "now() between timestamp '2023-02-28' and coalesce(tz, now())",
+        "current_date < coalesce(d, current_date + 1)",
+        "n > 1 and coalesce(nullif(tz, '2023-03-01'), now()) - tz > interval '1 day'",
+        "n > 1 and least(tz + interval '2 days', now()) - tz >= interval '1 day'",
+        "case when n = 0 or ts > now() then false else date '2023-03-28' + 30 / n > current_date end",
         "ts > case when n > 1 then now() - span else current_date end",
         "case when ts > now() then n > 0 else n < 0 end",
         "n = 0 or date '2023-03-28' + 30 / n > current_date",
@@ -201,6 +210,65 @@ fn conditions_may_be_in_on_and_having() {
 }
 
 #[test]
+fn any_expression_may_compare_the_time() {
+    for query in [
+        "select n, ts > now(), case when d = current_date then 'today' end from t",
+        "select count(*) filter (where ts > now() - interval '7 days'), count(*) from t",
+        "select n > 0, sum(case when ts >= current_date - 7 then n else 0 end) from t group by 1",
+        "select ts < now() - interval '1 month', count(distinct n) from t group by 1",
+        "select n, count(*) filter (where ts < now()) over (order by n) from t",
+        "select n from t order by ts < now(), n limit 3",
+        "select generate_series(0, (ts < now())::int), n from t",
+        "select n, max(ts) < now() from t group by n",
+        "select n from t where ts > now() or (select 1 / m from (values (1)) v (m) where m = n) = 1",
+        "select n from t where (ts > now()) in (select n > 29 from t where n = 30)",
+        "select n, x from t join (values (0), (1)) v (x) on x = (ts < now())::int",
+    ] {
+        assert!(
+            check_query(&format!("with t as (select * from {ROWS}) {query}")),
+            "{query} never changes"
+        );
+    }
+}
+
+#[test]
+fn errors_last_as_long_as_their_periods() {
+    let sql = format!("select case when d = current_date then 1 / n end from {ROWS}");
+    let (mir, dataflow) = without_tables(&sql, Level::NEWEST).unwrap();
+    let fails = times().map(|time| {
+        let rows = lir_interpreter::content(&dataflow, &BTreeMap::new(), time);
+        assert_eq!(rows, query_at(mir.clone(), time), "at {time}");
+        rows.is_err()
+    });
+    assert_eq!(BTreeSet::from_iter(fails).len(), 2);
+}
+
+#[test]
+fn the_time_may_come_from_another_query() {
+    let with = format!(
+        "with t as (select * from {ROWS}), \
+         c as (select now() - interval '1 day' as since, current_date as today, 1 as one)"
+    );
+    for query in [
+        "select n from t, c where ts > since",
+        "select n from t join c on d = today",
+        "select n from t where ts > (select since from c)",
+        "select n from t where d in (select today from c)",
+        "select n, one from t left join c on ts > since",
+        "select count(*) filter (where d < today) from c, t group by since",
+        "select one, n from c left join t on ts > since",
+        "select (select count(*) from t where ts > since) from c",
+        "select x, n from (select n, now() - ts as age from t where n > 1) a \
+         join (values (1), (2)) v (x) on age < interval '1 day' or x = 1",
+    ] {
+        assert!(
+            check_query(&format!("{with} {query}")),
+            "{query} never changes"
+        );
+    }
+}
+
+#[test]
 fn other_conditions_are_refused() {
     let refusal = |condition: &str, level| {
         let sql = format!("select * from {ROWS} where {condition}");
@@ -216,10 +284,12 @@ fn other_conditions_are_refused() {
         "now() - ts < span",
         "now() < ts::mz_timestamp",
         "ts > now() - span - span - span",
-        "case when ts > now() then 1 / n > 0 end",
+        "now() < coalesce(tz, current_date + time '12:00')",
     ] {
         refusal(condition, Level::NEWEST);
     }
+    refusal("now() <= coalesce(tz, now())", Level(2));
+    refusal("case when ts > now() then 1 / n > 0 end", Level(2));
     refusal("mz_now() < ts or n = 1", Level(1));
     refusal("mz_now() - interval '1 day' < ts", Level(1));
 }

@@ -40,7 +40,7 @@ impl ScalarExpr {
                 Kind::Lazy(LazyKind::And | LazyKind::Or) => args.iter().any(|a| a.nullable(input)),
                 Kind::Lazy(LazyKind::Coalesce) => args.iter().all(|a| a.nullable(input)),
                 Kind::Lazy(LazyKind::WithOperands) => args.last().is_none_or(|a| a.nullable(input)),
-                Kind::Lazy(LazyKind::Operand) => true,
+                Kind::Lazy(LazyKind::Operand | LazyKind::OrNull | LazyKind::ErrorOf) => true,
             },
             ScalarExpr::If { then, els, .. } => then.nullable(input) || els.nullable(input),
         }
@@ -59,6 +59,7 @@ impl ScalarExpr {
             ScalarExpr::Literal(Err(_), _)
             | ScalarExpr::Param(..)
             | ScalarExpr::Unmaterializable(_) => true,
+            ScalarExpr::Call { func, .. } if func.catches_errors() => false,
             ScalarExpr::Call { func, args, .. } => {
                 func.def().can_error || args.iter().any(|a| a.may_fail(column_fails))
             }
