@@ -286,7 +286,10 @@ fn without_tested_columns(relation: Hir) -> (Hir, Vec<(HirScalar, HirScalar)>) {
         .cloned()
         .flat_map(HirScalar::into_conjuncts);
     let pairs = conjuncts.map(|predicate| match classify(predicate)? {
-        Class::Pair(tested, value) => Some((tested, value)),
+        // As a key, `x` is also evaluated for rows whose subquery is empty.
+        Class::Pair(tested, value) => {
+            (!super::guard::scalar_can_fail(&tested)).then_some((tested, value))
+        }
         Class::Local(_) => None,
     });
     match (last, pairs.collect()) {

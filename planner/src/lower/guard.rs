@@ -108,7 +108,7 @@ pub(super) fn can_fail(relation: &Hir) -> bool {
         || relation.children().iter().any(|(child, _)| can_fail(child))
 }
 
-fn scalar_can_fail(scalar: &HirScalar) -> bool {
+pub(super) fn scalar_can_fail(scalar: &HirScalar) -> bool {
     scalar.any(&mut |part| match part {
         HirScalar::Literal(value, _) => value.is_err(),
         HirScalar::Call { func, .. } => func.def().can_error,

@@ -169,7 +169,10 @@ fn what_is_maintained_refuses_values_of_a_statement() {
             "create or replace view x as select extract(year from now())::int as n",
         )
         .await;
-        assert!(error.contains("cannot materialize call to now"), "{error}");
+        assert!(
+            error.contains("cannot maintain this use of the current time"),
+            "{error}"
+        );
         // One that can be maintained is followed by what reads the view, through other views too.
         sql.run("create view y as select * from x; create materialized view z as select n + 1 as n from y").await.expect("views");
         sql.run("create or replace view x as select 5 as n")

@@ -195,6 +195,10 @@ impl<'a> Star<'a> {
                 .chain(self.aggregates.iter().map(|a| &a.expr)),
         );
         let (block, _) = MirMfp::extract(self.input.clone());
+        // It would see the rows that a dimension drops.
+        if block.predicates.iter().any(expr::can_error) {
+            return None;
+        }
         let cut_at = |late| {
             self.join
                 .cut(&block, late)

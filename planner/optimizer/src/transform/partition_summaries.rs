@@ -38,7 +38,16 @@ pub fn partition_summaries(mir: &mut Mir) {
 }
 
 fn rewrite(mir: &mut Mir, next: &mut u64) {
-    if matches!(mir, Mir::Window { .. })
+    if guards_errors(mir) {
+        let mut node = mir;
+        while matches!(
+            node,
+            Mir::Filter { .. } | Mir::Map { .. } | Mir::Project { .. } | Mir::Window { .. }
+        ) {
+            node = node.children_mut().remove(0);
+        }
+        rewrite(node, next);
+    } else if matches!(mir, Mir::Window { .. })
         && let Some(stack) = Stack::of(mir, *next)
         && (1..=SUMMARIES_MAX).contains(&stack.summaries.len())
     {
@@ -51,6 +60,26 @@ fn rewrite(mir: &mut Mir, next: &mut u64) {
             .into_iter()
             .for_each(|child| rewrite(child, next));
     }
+}
+
+/// Whether this is a filter on a window with a condition that can fail, and that a join would move
+/// before the others. In `ts = max(ts) over w and text::int > 0`, only the latest text must be a number.
+fn guards_errors(mir: &Mir) -> bool {
+    let Mir::Filter { input, predicates } = mir else {
+        return false;
+    };
+    let Mir::Window { input: rows, .. } = &**input else {
+        return false;
+    };
+    let arity = rows.arity();
+    let reads_both = |p: &ScalarExpr| {
+        p.support().first().is_some_and(|c| *c < arity)
+            && p.support().last().is_some_and(|c| *c >= arity)
+    };
+    predicates.len() > 1
+        && predicates
+            .iter()
+            .any(|p| expr::can_error(p) && !reads_both(p))
 }
 
 /// Stacked windows, taken apart.
@@ -164,9 +193,15 @@ impl Stack {
     ) {
         let types = self.rows.types();
         let (mut functions, mut kinds, mut summarized) = (vec![], vec![], vec![]);
+        // If the Window reads whole partitions anyway, a join would only add work.
+        let pays = all.iter().all(|f| {
+            !matches!(f.func, WindowFunc::Aggregate(_))
+                || !is_whole(f, &order_key)
+                || SummaryKind::of(f, &order_key, &types).is_some()
+        });
         for function in all {
-            self.columns
-                .push(match SummaryKind::of(&function, &order_key, &types) {
+            self.columns.push(
+                match SummaryKind::of(&function, &order_key, &types).filter(|_| pays) {
                     None => Place::Row(types.len() + place(&mut functions, function)),
                     Some(kind) => {
                         let at = place(&mut kinds, kind);
@@ -176,7 +211,8 @@ impl Stack {
                             place(&mut summarized[at], function),
                         )
                     }
-                });
+                },
+            );
         }
         for (kind, functions) in kinds.into_iter().zip(summarized) {
             self.summaries.push(Summary {
@@ -235,8 +271,7 @@ impl SummaryKind {
             return None;
         }
         let is_running = frame.end == Bound::CurrentRow;
-        let is_whole = frame.end == Bound::Unbounded
-            || is_running && order_key.is_empty() && frame.units != FrameUnits::Rows;
+        let is_whole = is_whole(function, order_key);
         match &function.func {
             WindowFunc::FirstValue if is_whole || is_running => Some(SummaryKind::FirstRow),
             WindowFunc::LastValue if is_whole => Some(SummaryKind::LastRow),
@@ -315,6 +350,13 @@ impl SummaryKind {
             key_columns.chain(functions.iter().map(argument)).collect(),
         )
     }
+}
+
+/// Whether the frame spans the partition.
+fn is_whole(WindowExpr { frame, .. }: &WindowExpr, order_key: &[ColumnOrder]) -> bool {
+    let all_are_peers = order_key.is_empty() && frame.units != FrameUnits::Rows;
+    frame.start == Bound::Unbounded
+        && (frame.end == Bound::Unbounded || frame.end == Bound::CurrentRow && all_are_peers)
 }
 
 fn argument(function: &WindowExpr) -> ScalarExpr {

@@ -129,7 +129,12 @@ fn visit(
                     drops_rest: true,
                 });
             }
-            visit(input, demand, !bounds.is_empty(), locals);
+            let is_plain =
+                |p: &ScalarExpr| p.children().iter().all(|operand| parts(operand).is_none());
+            let is_limited = predicates
+                .iter()
+                .any(|p| upper_bound(p).is_some() && is_plain(p));
+            visit(input, demand, is_limited, locals);
         }
         Mir::Map { .. }
         | Mir::FlatMap { .. }
@@ -182,15 +187,31 @@ fn note_reads(e: &ScalarExpr, demand: &mut [Demand]) {
     }
 }
 
-/// The operator, column and constant of a comparison of bigints.
+/// The operator, column and constant of a comparison of integers, solved for the column.
 fn compared(e: &ScalarExpr) -> Option<(&'static str, usize, i64)> {
     let (op @ ("eq" | "ne" | "lt" | "le" | "gt" | "ge"), [column, value]) = parts(e)? else {
         return None;
     };
-    let Datum::Int64(value) = value.as_literal()? else {
-        return None;
-    };
+    let (mut column, mut value) = (column, integer(value)?);
+    // A partition has so few rows that none of these overflows for a rank.
+    let small = |e| integer(e).filter(|n| n.unsigned_abs() < 1 << 20);
+    while let Some(call) = parts(column) {
+        (column, value) = match call {
+            ("cast_int8_to_int4" | "cast_int4_to_int8", [inner]) => (inner, value),
+            ("int4mi" | "int8mi", [inner, n]) => (inner, value.checked_add(small(n)?)?),
+            ("int4pl" | "int8pl", [inner, n]) => (inner, value.checked_sub(small(n)?)?),
+            _ => return None,
+        };
+    }
     Some((op, column.as_column()?, value.max(0)))
+}
+
+fn integer(e: &ScalarExpr) -> Option<i64> {
+    match e.as_literal()? {
+        Datum::Int32(n) => Some(n.into()),
+        Datum::Int64(n) => Some(n),
+        _ => None,
+    }
 }
 
 /// A column, and a value above which the predicate keeps no row.

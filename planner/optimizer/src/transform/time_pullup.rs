@@ -15,10 +15,11 @@
 use crate::mir_mfp::{MirMfp, select};
 use crate::transform::Maintenance;
 use crate::transform::inline_lets::{get_local, is_local};
-use crate::transform::scalars::{place, shifted};
+use crate::transform::scalars::{case, int8, place, shifted};
 use crate::transform::temporal::{EXPRESSIONS_SINCE, is_continuous};
 use plan::{Mir, ScalarExpr, WindowExpr};
 use planner::mir::{expr, visit_scalars_mut};
+use repr::SqlType;
 
 pub fn time_pullup(mir: &mut Mir, maintenance: &Maintenance<'_>) {
     if maintenance.level >= EXPRESSIONS_SINCE {
@@ -55,14 +56,7 @@ fn pull_through(node: &mut Mir) -> Option<Vec<ScalarExpr>> {
             (**input, columns) = without_time(input)?;
             Some(columns)
         }
-        Mir::Union { inputs } => {
-            let (rows, mut columns): (Vec<_>, Vec<_>) =
-                inputs.iter().map(without_time).collect::<Option<_>>()?;
-            columns.dedup();
-            let columns = columns.pop().filter(|_| columns.is_empty())?;
-            *inputs = rows;
-            Some(columns)
-        }
+        Mir::Union { inputs } => pull_through_union(inputs),
         Mir::Join { .. } => pull_through_join(node),
         Mir::Reduce {
             input,
@@ -111,6 +105,50 @@ fn pull_through(node: &mut Mir) -> Option<Vec<ScalarExpr>> {
         | Mir::ArrangeBy { .. }
         | Mir::Recursive { .. } => None,
     }
+}
+
+/// If the branches compute their columns in different ways, a further column has the number of the way.
+/// Rows that cancel each other, as in an outer join, have the same.
+fn pull_through_union(inputs: &mut Vec<Mir>) -> Option<Vec<ScalarExpr>> {
+    let arity = inputs.iter().find(|input| maps_time(input))?.arity();
+    let mut ways = vec![];
+    let branches = Vec::from_iter(inputs.drain(..).map(|input| {
+        let (rows, columns) = without_time(&input).unwrap_or((input, identity(arity)));
+        let operands = Vec::from_iter(rows.types().drain(arity..).map(|operand| operand.ty));
+        (rows, place(&mut ways, (columns, operands)))
+    }));
+    if ways.len() == 1 {
+        inputs.extend(branches.into_iter().map(|(rows, _)| rows));
+        return Some(ways.remove(0).0);
+    }
+    for (rows, own) in branches {
+        let mut outputs = identity(arity);
+        outputs.push(int8(own as i64));
+        for (way, (_, operands)) in ways.iter().enumerate() {
+            outputs.extend((arity..).zip(operands).map(|(c, ty)| {
+                if way == own {
+                    ScalarExpr::Column(c)
+                } else {
+                    ScalarExpr::null(ty.clone())
+                }
+            }));
+        }
+        inputs.push(select(rows, outputs));
+    }
+    let (mut chosen, mut shift) = (identity(arity), 1);
+    for (way, (columns, operands)) in (0..).zip(ways) {
+        let is_chosen = expr::eq(ScalarExpr::Column(arity), int8(way), &SqlType::Int64);
+        for (mut e, other) in columns
+            .into_iter()
+            .zip(&mut chosen)
+            .filter(|(e, _)| is_continuous(e))
+        {
+            e.permute(&|c| c + shift);
+            *other = case(is_chosen.clone(), e, other.clone());
+        }
+        shift += operands.len();
+    }
+    Some(chosen)
 }
 
 /// An equality with the time is no key, so it becomes a filter.

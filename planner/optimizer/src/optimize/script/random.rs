@@ -114,7 +114,7 @@ const RANGES: &[&str] = &[
     "(a.i is null or a.i <= b.id) and (b.id < a.l or a.l is null)",
     "(a.l is null or b.i < a.l)",
     "(a.l is null or b.l is null or a.l < b.l)",
-    "a.i - b.i < 2",
+    "a.i::int8 - b.i < 2",
     "b.l - a.l >= -3",
     "a.d - b.d > 1",
     "a.ts - b.ts >= interval '10 s'",

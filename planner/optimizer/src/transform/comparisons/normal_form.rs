@@ -1,17 +1,18 @@
 //! Rewrites conditions of a join as inequalities between one value of each side.
 //!
 //! ```text
-//! a.x - b.x < 5                   a.x < b.x + 5
+//! a.day - b.day < 5               a.day < b.day + 5
 //! (a.x, a.y) < (b.x, b.y)         record(a.x, a.y) < record(b.x, b.y), a.x and b.x are not NULL
 //! ```
 //!
-//! The new sum cannot overflow: it has a wider type, or is an infinity. Floats and numerics stay as
-//! they are, because of rounding and NaN.
+//! The new sum cannot overflow: it has a wider type, or is an infinity. An infinite operand still fails.
+//! Floats and numerics stay as they are, because of rounding and NaN, and so do integers whose
+//! difference can overflow.
 
 use super::with_conjuncts;
 use crate::mir_mfp::MirMfp;
 use crate::transform::saturating::{Sign, add_micros};
-use crate::transform::scalars::{call, parts, to_numeric};
+use crate::transform::scalars::{call, case, parts, to_numeric, unwidened};
 use plan::ScalarExpr;
 use planner::mir::expr;
 use repr::time::Date;
@@ -52,13 +53,12 @@ fn without_difference(predicate: &ScalarExpr, types: &[ColumnType]) -> Option<Sc
         ]
     };
     let operands = match (name, constant) {
-        ("int4mi", _) => as_int8(x, y),
         ("date_mi", _) => {
             let origin = || ScalarExpr::literal(Datum::Date(Date(0)), SqlType::Date);
             let number = |day| call("date_mi", vec![day, origin()], SqlType::Int32);
             as_int8(number(x), number(y))
         }
-        ("int2mi" | "int8mi", _) => {
+        ("int4mi" | "int8mi", _) if *unwidened(&x) != x && *unwidened(&y) != y => {
             let terms = vec![to_numeric(y, types)?, to_numeric(amount, types)?];
             vec![
                 to_numeric(x, types)?,
@@ -68,7 +68,18 @@ fn without_difference(predicate: &ScalarExpr, types: &[ColumnType]) -> Option<Sc
         // Intervals are compared with months of 30 days.
         ("timestamp_mi" | "timestamptz_mi", Datum::Interval(span)) => {
             let ty = y.typ(types).ty;
-            vec![x, add_micros(y, &ty, Sign::Plus, span.justified_usecs())?]
+            let finite = |e: ScalarExpr| {
+                let difference = call(name, vec![e.clone(), e.clone()], SqlType::Interval);
+                case(
+                    expr::is_not_null(difference),
+                    e,
+                    ScalarExpr::null(ty.clone()),
+                )
+            };
+            vec![
+                finite(x),
+                add_micros(finite(y), &ty, Sign::Plus, span.justified_usecs())?,
+            ]
         }
         _ => return None,
     };

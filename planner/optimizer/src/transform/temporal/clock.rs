@@ -22,6 +22,7 @@
 use super::MZ_NOW;
 use super::columns::{Columns, call, compare};
 use crate::transform::Zone;
+use crate::transform::scalars::or_null;
 use crate::transform::scalars::{case, text};
 use plan::{Func, ScalarExpr};
 use repr::time::{
@@ -161,6 +162,17 @@ impl Clock {
                 Some(inner(time)?.shifted(span))
             }
             _ => None,
+        }
+    }
+
+    /// Makes the amounts that are added NULL where they fail.
+    pub fn ignore_errors(&mut self) {
+        for step in &mut self.steps {
+            if let Step::Shift(span) | Step::Months(span) = step
+                && !span.support().is_empty()
+            {
+                *span = or_null(span.clone(), SqlType::Interval);
+            }
         }
     }
 

@@ -85,7 +85,7 @@ impl Comparison {
         })
     }
 
-    /// Makes the value NULL where it fails.
+    /// Makes the values of the row NULL where they fail.
     pub fn ignore_errors(&mut self) {
         let ty = if self.clock.is_some() {
             TIMESTAMP
@@ -93,6 +93,7 @@ impl Comparison {
             SqlType::MzTimestamp
         };
         self.value = or_null(self.value.clone(), ty);
+        self.clock.iter_mut().for_each(Clock::ignore_errors);
     }
 
     /// Whether a dataflow maintains the comparison as it is.
