@@ -6,6 +6,7 @@
 //! await.
 
 mod backup;
+mod cohort;
 pub mod copy;
 pub mod errors;
 pub mod frame;
@@ -307,6 +308,7 @@ struct Connection {
     /// The client is idle: it got ReadyForQuery outside a transaction block and has sent no request
     /// since. Notifications are sent only in this state.
     rests: bool,
+    cohort: cohort::Cohort,
 }
 
 impl Connection {
@@ -320,6 +322,7 @@ impl Connection {
             session,
             skip_to_sync: false,
             rests: false,
+            cohort: cohort::Cohort::default(),
         }
     }
 
@@ -478,6 +481,7 @@ impl Connection {
             self.send_notifications()?;
         }
         self.writer.ready(status)?;
+        self.cohort.end_stage().await;
         self.writer.flush().await?;
         Ok(())
     }
@@ -508,6 +512,7 @@ impl Connection {
             if count == 0 {
                 return Ok(None);
             }
+            self.cohort.end_stage().await;
         }
     }
 
@@ -642,6 +647,7 @@ impl Connection {
         // sent in time.
         let can_cancel = may_still_fail(self.session.txn(), rows);
         let _running = can_cancel.then(|| limits::mark_sending(&self.session));
+        self.cohort.end_stage().await;
         for _ in 0..max {
             let row = match rows.next_row() {
                 Ok(Some(row)) => row,
@@ -852,6 +858,7 @@ impl Connection {
         portal: &mut Portal,
         max: usize,
     ) -> std::result::Result<Result<()>, CloseReason> {
+        self.cohort.end_stage().await;
         self.session.set_active(&portal.prepared.source.text);
         if portal.rows.is_some() {
             // Each Execute has the full `statement_timeout`, as in PostgreSQL.

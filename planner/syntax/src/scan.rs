@@ -3,6 +3,8 @@
 //!
 //! sqlparser's tokenizer allocates for each token and refuses a text that was cut. Here tokens are
 //! slices of the text, and a string or comment without an end takes the rest of it.
+//!
+//! All functions are inline, because the profile `quick` optimizes the plan cache but not this crate.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -38,19 +40,23 @@ impl Token<'_> {
     };
 
     /// Whether this is one of these unquoted words or symbols.
+    #[inline]
     pub fn is_any(&self, texts: &[&str]) -> bool {
         texts.iter().any(|text| self.is(text))
     }
 
+    #[inline]
     pub fn is(&self, text: &str) -> bool {
         self.text.eq_ignore_ascii_case(text)
     }
 
+    #[inline]
     pub fn end(&self) -> usize {
         self.start + self.text.len()
     }
 
     /// Whether a minus after this token is a sign.
+    #[inline]
     fn expects_operand(&self) -> bool {
         self.kind == Kind::Symbol && !matches!(self.text, ")" | "]")
             || self.is_any(&[
@@ -67,6 +73,7 @@ pub struct Tokens<'a> {
 }
 
 impl<'a> Tokens<'a> {
+    #[inline]
     pub fn new(sql: &'a str) -> Self {
         Tokens {
             sql,
@@ -76,6 +83,7 @@ impl<'a> Tokens<'a> {
     }
 
     /// The kind and the length of the token with which `rest` begins.
+    #[inline]
     fn scan(&mut self, rest: &str) -> Option<(Kind, usize)> {
         let bytes = rest.as_bytes();
         let escapes = std::mem::take(&mut self.escapes);
@@ -111,6 +119,7 @@ impl<'a> Tokens<'a> {
 impl<'a> Iterator for Tokens<'a> {
     type Item = Token<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Token<'a>> {
         let rest = &self.sql[self.previous.end()..];
         let (space, rest) = rest.split_at(space(rest.as_bytes()));
@@ -126,6 +135,7 @@ impl<'a> Iterator for Tokens<'a> {
 }
 
 /// The length of a symbol. An operator ends before a comment, and before the sign of a number.
+#[inline]
 fn symbol(bytes: &[u8]) -> usize {
     let is_operator = |at: usize| b"=<>!+-*/%~|&#^@?".contains(&bytes[at]);
     let continues = |at: &usize| {
@@ -139,15 +149,18 @@ fn symbol(bytes: &[u8]) -> usize {
     1 + (1..bytes.len()).take_while(continues).count()
 }
 
+#[inline]
 fn is_of_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
 }
 
+#[inline]
 fn span(bytes: &[u8], accept: impl Fn(u8) -> bool) -> usize {
     bytes.iter().take_while(|byte| accept(**byte)).count()
 }
 
 /// Length of leading spaces and comments, which nest.
+#[inline]
 fn space(bytes: &[u8]) -> usize {
     let (mut at, mut depth) = (0, 0);
     loop {
@@ -162,6 +175,7 @@ fn space(bytes: &[u8]) -> usize {
 }
 
 /// Length of a token whose opening quote is at `open`.
+#[inline]
 fn quoted(bytes: &[u8], open: usize, escapes: bool) -> usize {
     let (quote, mut at) = (bytes[open], open + 1);
     while let Some(&byte) = bytes.get(at) {
@@ -174,6 +188,7 @@ fn quoted(bytes: &[u8], open: usize, escapes: bool) -> usize {
 }
 
 /// Length of a parameter or of a string in dollar quotes.
+#[inline]
 fn dollar(text: &str) -> usize {
     let end = 1 + span(&text.as_bytes()[1..], is_of_word);
     if !text[end..].starts_with('$') {
@@ -183,6 +198,7 @@ fn dollar(text: &str) -> usize {
     body.find(tag).map_or(text.len(), |at| at + 2 * tag.len())
 }
 
+#[inline]
 fn number(bytes: &[u8]) -> usize {
     let continues = |pair: &&[u8]| {
         pair[1].is_ascii_alphanumeric()
