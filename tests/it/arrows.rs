@@ -46,7 +46,7 @@ const HEAVY: &[(&str, &[&str])] = &[
     ("differential-dataflow", &["compute"]),
     // Rows between the processes of a replica have no version.
     ("bincode", &["repr", "compute"]),
-    ("sqlparser", &["syntax"]),
+    ("sqlparser", &["syntax", "bench"]),
 ];
 
 /// Crates that must not see these at all, because they decide and never act.

@@ -8,14 +8,13 @@ pub mod event_log;
 pub mod join;
 pub mod meters;
 pub mod recursion;
-mod reduction;
 pub mod traces;
 
 use crate::data::types::*;
 use crate::operator::activity::Activity;
 use crate::operator::arrange::{Arrangement, arrange, arrange_errors, arrange_keyed, flatten};
 use crate::operator::import::{Gate, ImportPort};
-use crate::operator::keying::Keying;
+use crate::operator::keying::{Keying, key_rows};
 use crate::operator::ok_err::{Changes, row_by_row, union};
 use crate::operator::row_mfp::RowMfp;
 use crate::operator::source::{SourceInput, SourcePort, count_uses, import_below};
@@ -69,11 +68,12 @@ pub enum RenderError {
 pub struct Bundle<'s> {
     pub rows: Option<Rows<'s>>,
     pub arrangements: Vec<Arrangement<'s>>,
-    pub errs: Rows<'s>,
+    /// They are concatenated as late as possible, because each operator makes every commit slower.
+    pub errs: Vec<Rows<'s>>,
 }
 
 impl<'s> Bundle<'s> {
-    pub fn from_rows(rows: Rows<'s>, errs: Rows<'s>) -> Self {
+    pub fn from_rows(rows: Rows<'s>, errs: Vec<Rows<'s>>) -> Self {
         Bundle {
             rows: Some(rows),
             arrangements: vec![],
@@ -236,7 +236,7 @@ fn build_in(
             cx.import_index(import, &mut entry.trace, gate, &mut buttons);
         }
         for (id, node) in &dataflow.objects {
-            let bundle = cx.render(node)?;
+            let bundle = cx.render_binding(node)?;
             cx.bindings.insert(*id, bundle);
         }
         let mut exports = vec![];
@@ -313,36 +313,30 @@ impl<'s> Context<'s> {
         block: &Mfp,
         split: &KeyValPermutation,
         skip_null_keys: bool,
-    ) -> (KeyedRows<'s>, Rows<'s>) {
-        let columns: Vec<ScalarExpr> = split
-            .key
-            .iter()
-            .cloned()
-            .chain(split.value.iter().map(|c| ScalarExpr::Column(*c)))
-            .collect();
-        let keying = Keying::split(
-            &reduce::compose(block, &columns),
-            split.key.len(),
-            skip_null_keys,
-        );
+    ) -> (KeyedRows<'s>, Vec<Rows<'s>>) {
+        let keying = Keying::arranged(block, split, skip_null_keys);
         let (mut keyed, errs) = self.keyed_inputs(shard, keying);
         (keyed.remove(0), errs)
     }
 
-    fn table_input(&mut self, shard: ShardId, mfp: &Mfp) -> (Rows<'s>, Rows<'s>) {
+    fn table_input(&mut self, shard: ShardId, mfp: &Mfp) -> (Rows<'s>, Vec<Rows<'s>>) {
         let (oks, rows) = self.new_input::<Update>();
-        let (errs, err_rows) = self.new_input::<Update>();
         let mfp = RowMfp::new(&shared(mfp), &[mfp.input_arity]);
+        let (errs, err_rows) = mfp.can_fail().then(|| self.new_input()).unzip();
         self.sources.push(SourcePort::rows(shard, mfp, oks, errs));
-        (rows, err_rows)
+        (rows, Vec::from_iter(err_rows))
     }
 
-    fn keyed_inputs(&mut self, shard: ShardId, keying: Keying) -> (Vec<KeyedRows<'s>>, Rows<'s>) {
+    fn keyed_inputs(
+        &mut self,
+        shard: ShardId,
+        keying: Keying,
+    ) -> (Vec<KeyedRows<'s>>, Vec<Rows<'s>>) {
         let (oks, keyed) = (0..keying.outputs()).map(|_| self.new_input()).unzip();
-        let (errs, err_rows) = self.new_input::<Update>();
+        let (errs, err_rows) = keying.can_fail().then(|| self.new_input()).unzip();
         self.sources
             .push(SourcePort::keyed(shard, keying, oks, errs));
-        (keyed, err_rows)
+        (keyed, Vec::from_iter(err_rows))
     }
 
     fn import_index(
@@ -395,7 +389,7 @@ impl<'s> Context<'s> {
         let bundle = Bundle {
             rows: None,
             arrangements: vec![arrangement],
-            errs,
+            errs: vec![errs],
         };
         self.bind_more(Id::Global(import.on), bundle);
     }
@@ -407,7 +401,7 @@ impl<'s> Context<'s> {
             Some(mut bundle) => {
                 bundle.rows = bundle.rows.or(more.rows);
                 bundle.arrangements.extend(more.arrangements);
-                bundle.errs = union(self.scope, vec![bundle.errs, more.errs]);
+                bundle.errs.extend(more.errs);
                 bundle
             }
         };
@@ -447,7 +441,7 @@ impl<'s> Context<'s> {
     fn rows(&mut self, node: &Node) -> Result<(Rows<'s>, Vec<Rows<'s>>), RenderError> {
         let span = self.meters.enter(node, self.scope.worker());
         let (bundle, mfp) = self.render_below_mfp(node)?;
-        let mut errs = vec![bundle.errs.clone()];
+        let mut errs = bundle.errs.clone();
         let rows = match mfp {
             Some(mfp) => self.rows_through(&bundle, &mfp, "mfp", &mut errs)?,
             None => match (&bundle.rows, bundle.arrangements.first()) {
@@ -470,7 +464,7 @@ impl<'s> Context<'s> {
             Node::Mfp { input, mfp } => {
                 let bundle = if let Node::Window { input, plan } = &**input {
                     let (rows, errs) = self.window(input, plan, Some(mfp))?;
-                    Bundle::from_rows(rows, union(self.scope, errs))
+                    Bundle::from_rows(rows, errs)
                 } else {
                     self.render(input)?
                 };
@@ -484,6 +478,15 @@ impl<'s> Context<'s> {
         let span = self.meters.enter(node, self.scope.worker());
         let bundle = self.render_operator(node)?;
         bundle.rows.iter().for_each(|rows| span.output(rows));
+        Ok(bundle)
+    }
+
+    /// The errors of a binding are one stream. Otherwise their number could double with each nested binding.
+    fn render_binding(&mut self, node: &Node) -> Result<Bundle<'s>, RenderError> {
+        let mut bundle = self.render(node)?;
+        if bundle.errs.len() > 1 {
+            bundle.errs = vec![union(self.scope, bundle.errs)];
+        }
         Ok(bundle)
     }
 
@@ -504,13 +507,10 @@ impl<'s> Context<'s> {
                 let name = self.operator_name("read arrangement");
                 let (rows, errs) = flatten(arrangement, mfp, lookup.as_deref(), &name);
                 let rows = self.delayed(rows, mfp);
-                Ok(Bundle::from_rows(
-                    rows,
-                    union(self.scope, vec![bundle.errs, errs]),
-                ))
+                Ok(Bundle::from_rows(rows, [bundle.errs, vec![errs]].concat()))
             }
             Node::Let { id, value, body } => {
-                let value = self.render(value)?;
+                let value = self.render_binding(value)?;
                 let shadowed = self.bindings.insert(Id::Local(*id), value);
                 let body = self.render(body)?;
                 match shadowed {
@@ -521,7 +521,7 @@ impl<'s> Context<'s> {
             }
             Node::Mfp { .. } => {
                 let (rows, errs) = self.rows(node)?;
-                Ok(Bundle::from_rows(rows, union(self.scope, errs)))
+                Ok(Bundle::from_rows(rows, errs))
             }
             Node::FlatMap {
                 input,
@@ -534,40 +534,42 @@ impl<'s> Context<'s> {
                 let (rows, func_errs) = flat_map::flat_map(rows, func, args, mfp, &name);
                 errs.push(func_errs);
                 let rows = self.delayed(rows, mfp);
-                Ok(Bundle::from_rows(rows, union(self.scope, errs)))
+                Ok(Bundle::from_rows(rows, errs))
             }
             Node::Join { inputs, plan } => join::render(self, inputs, plan),
             Node::Reduce { input, plan } => {
-                let (rows, errs) = reduction::render(self, input, plan)?;
+                let name = self.operator_name("reduce");
+                let (keyed, mut errs) = self.keyed(input, plan.input_arity, &name, &|mfp| {
+                    reduce::keying(mfp, plan)
+                })?;
+                let (rows, group_errs) = reduce::reduce(keyed, plan, &self.footprint, &name);
+                errs.extend(group_errs);
                 let rows = self.delayed(rows, &plan.mfp);
-                Ok(Bundle::from_rows(rows, union(self.scope, errs)))
+                Ok(Bundle::from_rows(rows, errs))
+            }
+            Node::TopK { input, plan } if top_k::keeps_all(plan) => {
+                let (rows, errs) = self.rows(input)?;
+                Ok(Bundle::from_rows(rows, errs))
             }
             Node::TopK { input, plan } => {
-                let (rows, mut errs) = match self.own_import(input) {
-                    Some((shard, block)) => {
-                        let (rows, errs) = self.table_input(shard, &block);
-                        (rows, vec![errs])
-                    }
-                    None => self.rows(input)?,
-                };
                 let name = self.operator_name("top-k");
-                let (rows, top_k_errs) = top_k::top_k(rows, plan, &self.footprint, &name);
-                errs.extend(top_k_errs);
-                Ok(Bundle::from_rows(rows, union(self.scope, errs)))
+                let (mut keyed, mut errs) =
+                    self.keyed(input, plan.arity, &name, &|mfp| top_k::keying(mfp, plan))?;
+                let (rows, top_k_errs) =
+                    top_k::top_k(keyed.remove(0), plan, &self.footprint, &name);
+                errs.push(top_k_errs);
+                Ok(Bundle::from_rows(rows, errs))
             }
             Node::Negate { input } => {
                 let (rows, errs) = self.rows(input)?;
-                Ok(Bundle::from_rows(
-                    ok_err::negate(rows),
-                    union(self.scope, errs),
-                ))
+                Ok(Bundle::from_rows(ok_err::negate(rows), errs))
             }
             Node::Threshold { input, arity: _ } => {
                 let (rows, mut errs) = self.rows(input)?;
                 let name = self.operator_name("threshold");
                 let (rows, threshold_errs) = threshold::threshold(rows, &self.footprint, &name);
                 errs.push(threshold_errs);
-                Ok(Bundle::from_rows(rows, union(self.scope, errs)))
+                Ok(Bundle::from_rows(rows, errs))
             }
             Node::Union { inputs } => {
                 let (mut rows, mut errs) = (vec![], vec![]);
@@ -576,10 +578,7 @@ impl<'s> Context<'s> {
                     rows.push(input_rows);
                     errs.extend(input_errs);
                 }
-                Ok(Bundle::from_rows(
-                    union(self.scope, rows),
-                    union(self.scope, errs),
-                ))
+                Ok(Bundle::from_rows(union(self.scope, rows), errs))
             }
             Node::Recursive { id, step, limit } => {
                 self.is_recursive = true;
@@ -588,7 +587,7 @@ impl<'s> Context<'s> {
             Node::ArrangeBy { input, keys, arity } => self.arrange_by(input, keys, *arity),
             Node::Window { input, plan } => {
                 let (rows, errs) = self.window(input, plan, None)?;
-                Ok(Bundle::from_rows(rows, union(self.scope, errs)))
+                Ok(Bundle::from_rows(rows, errs))
             }
         }
     }
@@ -602,12 +601,32 @@ impl<'s> Context<'s> {
         above: Option<&Mfp>,
     ) -> Result<(Rows<'s>, Vec<Rows<'s>>), RenderError> {
         let span = self.meters.enter_consumer(input, self.scope.worker());
-        let (rows, mut errs) = self.rows(input)?;
         let name = self.operator_name("window");
-        let (rows, window_errs) = window::window(rows, plan, above, &self.footprint, &name);
-        errs.extend(window_errs);
+        let (mut keyed, mut errs) =
+            self.keyed(input, plan.arity, &name, &|mfp| window::keying(mfp, plan))?;
+        let (rows, window_errs) =
+            window::window(keyed.remove(0), plan, above, &self.footprint, &name);
+        errs.push(window_errs);
         span.output(&rows);
         Ok((rows, errs))
+    }
+
+    /// The inputs of an operator that groups the node's rows, and the errors. The MFP at the node's top
+    /// is fused with the keys, and a table that nothing else reads is evaluated on entry.
+    fn keyed(
+        &mut self,
+        node: &Node,
+        arity: usize,
+        name: &str,
+        keying: &dyn Fn(&Mfp) -> Keying,
+    ) -> Result<(Vec<KeyedRows<'s>>, Vec<Rows<'s>>), RenderError> {
+        if let Some((shard, mfp)) = self.own_import(node) {
+            return Ok(self.keyed_inputs(shard, keying(&mfp)));
+        }
+        let (rows, mfp, mut errs) = self.rows_and_mfp(node, arity)?;
+        let (keyed, key_errs) = key_rows(rows, keying(&mfp), name);
+        errs.extend(key_errs);
+        Ok((keyed, errs))
     }
 
     /// The node's rows before the MFP at its top, and that MFP, unless it has to be an operator of
@@ -617,15 +636,19 @@ impl<'s> Context<'s> {
         node: &Node,
         arity: usize,
     ) -> Result<(Rows<'s>, Mfp, Vec<Rows<'s>>), RenderError> {
-        if let Node::Mfp { input, mfp } = node
+        if let Node::Mfp { mfp, .. } = node
             && mfp.temporal.is_empty()
         {
-            let (rows, errs) = if let Node::Window { input, plan } = &**input {
-                self.window(input, plan, Some(mfp))?
-            } else {
-                self.rows(input)?
-            };
-            return Ok((rows, mfp.clone(), errs));
+            let (bundle, _) = self.render_below_mfp(node)?;
+            let mut errs = bundle.errs.clone();
+            return Ok(match bundle.rows {
+                Some(rows) => (rows, mfp.clone(), errs),
+                None => (
+                    self.rows_through(&bundle, mfp, "mfp", &mut errs)?,
+                    Mfp::identity(arity),
+                    errs,
+                ),
+            });
         }
         let (rows, errs) = self.rows(node)?;
         Ok((rows, Mfp::identity(arity), errs))
@@ -665,13 +688,10 @@ impl<'s> Context<'s> {
                 self.rows_through(&bundle, &Mfp::identity(arity), "rows to arrange", &mut errs)?;
             let name = self.operator_name("arrangement");
             let (arrangement, key_errs) = arrange(rows, key, arity, &self.footprint, &name);
-            errs.push(key_errs);
+            errs.extend(key_errs);
             bundle.arrangements.push(arrangement);
         }
-        if !errs.is_empty() {
-            errs.push(bundle.errs);
-            bundle.errs = union(self.scope, errs);
-        }
+        bundle.errs.extend(errs);
         Ok(bundle)
     }
 
@@ -693,7 +713,7 @@ impl<'s> Context<'s> {
                 }
             }
         }
-        Bundle::from_rows(oks.to_stream(self.scope), errs.to_stream(self.scope))
+        Bundle::from_rows(oks.to_stream(self.scope), vec![errs.to_stream(self.scope)])
     }
 
     /// Sends all errors to all workers, so that a lookup of one key on one worker finds them.
@@ -715,7 +735,11 @@ impl<'s> Context<'s> {
                     .arrangement(key)
                     .ok_or(RenderError::MissingArrangement)?
                     .clone();
-                let errs = arrange_errors(self.everywhere(bundle.errs), &self.footprint, &name);
+                let errs = arrange_errors(
+                    self.everywhere(union(self.scope, bundle.errs)),
+                    &self.footprint,
+                    &name,
+                );
                 let oks = arrangement.arranged.trace;
                 let imported = self.imports.iter().find_map(|port| port.writer_of(&oks));
                 Ok(BuiltExport::Index(Box::new(TraceEntry::new(
@@ -729,7 +753,7 @@ impl<'s> Context<'s> {
                 with_snapshot,
             } => {
                 let bundle = self.bound(export.from)?;
-                let mut errs = vec![bundle.errs.clone()];
+                let mut errs = bundle.errs.clone();
                 let rows = self.rows_through(
                     &bundle,
                     &Mfp::identity(types.len()),

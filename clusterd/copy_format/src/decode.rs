@@ -787,7 +787,7 @@ impl LineDecoder {
                     None => (field.parse(ty, &self.ctx, encoding, arena)).map_err(|e| (i, e))?,
                 };
                 has_null |= datum.is_null();
-                packer.push(datum);
+                packer.push_inline(datum);
             }
             return Ok(Some(decoded(packer.finish_row(), has_null)));
         }
@@ -830,9 +830,8 @@ impl LineDecoder {
 /// The longest beginning that is UTF-8 and has no zero byte.
 fn valid_text(bytes: &[u8]) -> &str {
     let bytes = &bytes[..memchr::memchr(0, bytes).unwrap_or(bytes.len())];
-    let text = std::str::from_utf8(bytes);
-    let text = text.or_else(|error| std::str::from_utf8(&bytes[..error.valid_up_to()]));
-    text.unwrap_or_default()
+    repr::short_bytes::as_text(bytes)
+        .unwrap_or_else(|| bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid()))
 }
 
 /// The value of a text without zero bytes, if it is of the most common kinds. `None`: the type's

@@ -43,6 +43,7 @@ pub mod numeric;
 pub mod order;
 pub mod relation;
 pub mod row;
+pub mod short_bytes;
 pub mod time;
 pub mod types;
 
@@ -61,9 +62,7 @@ pub use network::Network;
 pub use numeric::{Decimal, Numeric, NumericError};
 pub use order::{order_prefix, prefix_is_exact};
 pub use relation::{ColumnOrigin, ColumnType, RelationDesc};
-pub use row::{
-    ColumnUse, DatumIter, DatumSink, Row, RowList, RowPacker, RowRef, Selection, decode_columns,
-};
+pub use row::{DatumIter, DatumSink, Row, RowList, RowPacker, RowRef, Selection, decode_columns};
 pub use time::{Date, DateField, Interval, PgTimestamp, Time, TimeError, TimeTz, TimeZone};
 pub use types::{
     CompositeType, EnumLabel, EnumType, IntervalFields, IntervalTypmod, NumericTypmod, SqlType,

@@ -28,7 +28,7 @@ use crate::error::ReprError;
 pub use iter::{DatumIter, DatumSink, decode_columns};
 pub use list::RowList;
 pub use pack::RowPacker;
-pub use select::{ColumnUse, Selection};
+pub use select::Selection;
 pub(crate) use validate::is_numeric;
 
 /// An owned row: 24 bytes, of which 23 hold short rows inline.
@@ -259,6 +259,7 @@ impl<'a> RowRef<'a> {
     }
 
     /// An owned copy.
+    #[inline]
     pub fn to_row(self) -> Row {
         Row {
             data: CompactBytes::new(self.bytes),

@@ -1,8 +1,8 @@
 //! Integers, floats and byte strings.
 
 use crate::tag;
+use repr::short_bytes::append;
 use std::borrow::Cow;
-use std::ffi::CStr;
 
 const TERMINATOR: u8 = 0x00;
 const ESCAPE: u8 = 0x01;
@@ -37,9 +37,11 @@ fn significant_bytes(bits: u64) -> u8 {
 fn push_low_bytes(tag: u8, bits: u64, length: u8, out: &mut Vec<u8>) {
     // Appending a fixed size and truncating avoids a call to memcpy.
     let unused = 8 - length;
-    let mut bytes = [tag; 9];
-    bytes[1..].copy_from_slice(&bits.unbounded_shl(8 * u32::from(unused)).to_be_bytes());
-    out.extend_from_slice(&bytes);
+    out.push(tag);
+    append(
+        out,
+        &bits.unbounded_shl(8 * u32::from(unused)).to_be_bytes(),
+    );
     out.truncate(out.len() - usize::from(unused));
 }
 
@@ -76,15 +78,33 @@ pub fn push_float64(value: f64, out: &mut Vec<u8>) {
 /// common escape `00 FF` would make the encoding of "a" a prefix of that of "a\0".
 #[inline]
 pub fn push_bytes(tag: u8, bytes: &[u8], out: &mut Vec<u8>) {
-    out.reserve(bytes.len() + 2);
     out.push(tag);
-    // Without an early exit, the compiler can vectorize the scan.
-    if bytes.iter().copied().fold(u8::MAX, u8::min) > ESCAPE {
-        out.extend_from_slice(bytes);
+    if plain_length(bytes) == bytes.len() {
+        append(out, bytes);
     } else {
         push_escaped(bytes, out);
     }
     out.push(TERMINATOR);
+}
+
+/// The number of bytes before the first terminator or escape. It reads a word at a time: subtracting
+/// 2 from each byte sets the high bit of the lowest one that is less, and of no byte below it.
+#[inline]
+fn plain_length(bytes: &[u8]) -> usize {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    let (words, rest) = bytes.as_chunks::<8>();
+    for (at, word) in words.iter().enumerate() {
+        let word = u64::from_le_bytes(*word);
+        let found = word.wrapping_sub(2 * ONES) & !word & (ONES << 7);
+        if found != 0 {
+            return 8 * at + found.trailing_zeros() as usize / 8;
+        }
+    }
+    8 * words.len()
+        + rest
+            .iter()
+            .position(|byte| *byte <= ESCAPE)
+            .unwrap_or(rest.len())
 }
 
 #[inline(never)]
@@ -124,10 +144,11 @@ fn take_low_bytes(high_bits: u64, length: u8, bytes: &mut &[u8]) -> Option<u64> 
 /// Removes the body that [`push_bytes`] wrote from the start of `bytes`.
 #[inline]
 pub fn take_bytes<'a>(bytes: &mut &'a [u8]) -> Option<Cow<'a, [u8]>> {
-    // The terminator is that of a C string, which the standard library finds a word at a time.
-    let body = CStr::from_bytes_until_nul(bytes).ok()?.to_bytes();
-    *bytes = &bytes[body.len() + 1..];
-    if body.contains(&ESCAPE) {
+    let plain = plain_length(bytes);
+    let length = plain + bytes[plain..].iter().position(|byte| *byte == TERMINATOR)?;
+    let body = &bytes[..length];
+    *bytes = &bytes[length + 1..];
+    if plain < length {
         unescaped(body).map(Cow::Owned)
     } else {
         Some(Cow::Borrowed(body))

@@ -10,6 +10,7 @@
 //!
 //! No order key may be a prefix of another. Rows with equal keys are in the order of their payloads' bytes.
 
+use repr::short_bytes::append;
 use repr::{Datum, Row, RowPacker, RowRef};
 
 /// Enough for a section and any integer or time.
@@ -23,6 +24,7 @@ pub struct OrderKey {
 }
 
 impl OrderKey {
+    #[inline]
     pub fn begin(&mut self, section: usize) {
         self.bytes.clear();
         self.bytes
@@ -49,15 +51,18 @@ impl OrderKey {
 
     #[inline]
     pub fn finish(&mut self, payload: Option<RowRef<'_>>) -> RowRef<'_> {
+        self.finish_with(|packer| payload.into_iter().for_each(|row| packer.extend_row(row)))
+    }
+
+    #[inline]
+    pub fn finish_with(&mut self, pack_payload: impl FnOnce(&mut RowPacker)) -> RowRef<'_> {
         self.packer.clear();
-        self.bytes
-            .resize(self.bytes.len().next_multiple_of(COLUMN_BYTES), 0);
-        self.packer
-            .extend(self.bytes.chunks(COLUMN_BYTES).map(Datum::Bytes));
-        self.packer.push(Datum::Null);
-        payload
-            .into_iter()
-            .for_each(|row| self.packer.extend_row(row));
+        append(&mut self.bytes, &[0; COLUMN_BYTES - 1]);
+        for column in self.bytes.as_chunks::<COLUMN_BYTES>().0 {
+            self.packer.push_inline(Datum::Bytes(column));
+        }
+        self.packer.push_inline(Datum::Null);
+        pack_payload(&mut self.packer);
         self.packer.as_row_ref()
     }
 

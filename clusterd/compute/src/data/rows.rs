@@ -2,6 +2,7 @@
 
 use crate::data::key::Key;
 use differential_dataflow::trace::implementations::BatchContainer;
+use repr::short_bytes::append;
 use repr::{Row, RowRef};
 use std::cmp::Ordering;
 use std::marker::PhantomData;
@@ -234,22 +235,23 @@ impl<'a> PrefixedBytes<'a> {
     }
 }
 
-/// Compares strings whose first eight bytes are equal. Short ones are not worth a call of `memcmp`.
+/// Compares strings whose first eight bytes are equal. Most differ too soon for a call of `memcmp` to pay.
 #[inline(always)]
 fn compare_after_prefix(a: &[u8], b: &[u8]) -> Ordering {
     let common = a.len().min(b.len());
-    if common > 24 {
-        return a.cmp(b);
-    }
     // The two words may overlap with each other, and with the prefix.
     let word = |bytes: &[u8]| u64::from_be_bytes(*bytes.last_chunk().expect("a prefix has a word"));
-    for end in [common.min(16), common] {
+    for end in [common.min(16), common.min(24)] {
         let (a, b) = (word(&a[..end]), word(&b[..end]));
         if a != b {
             return a.cmp(&b);
         }
     }
-    a.len().cmp(&b.len())
+    if common > 24 {
+        a[24..].cmp(&b[24..])
+    } else {
+        a.len().cmp(&b.len())
+    }
 }
 
 /// As that of slices, for a range of indexes.
@@ -377,7 +379,7 @@ impl<I: Item> Container<I> {
 
     #[inline(always)]
     fn push_bytes(&mut self, row: &[u8]) {
-        self.bytes.extend_from_slice(row);
+        append(&mut self.bytes, row);
         self.ends.push(self.bytes.len());
     }
 }

@@ -6,7 +6,8 @@ use crate::data::key::Key;
 use crate::data::shape::key_hash;
 use crate::data::types::*;
 use crate::operator::inbox::Inbox;
-use crate::operator::ok_err::{Changes, row_by_row};
+use crate::operator::keying::{Keying, key_rows};
+use crate::operator::ok_err::Changes;
 use crate::operator::pieces::{BYTES_PER_ROW, ROWS_PER_PIECE, in_pieces};
 use crate::operator::row_mfp::RowMfp;
 use crate::pace::Stall;
@@ -25,8 +26,7 @@ use differential_dataflow::operators::arrange::{Arranged, TraceAgent, TraceWrite
 use differential_dataflow::trace::{Cursor, Navigable};
 use plan::lir::KeyValPermutation;
 use plan::{Mfp, ScalarExpr};
-use repr::{Row, RowPacker, RowRef, SqlError};
-use smallvec::SmallVec;
+use repr::{Row, RowPacker, RowRef};
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -59,86 +59,6 @@ impl<'s> Arrangement<'s> {
     }
 }
 
-/// Splits rows into key and value.
-pub struct Splitter {
-    arity: usize,
-    key: KeyPart,
-    value: Vec<usize>,
-    /// Drop rows with NULL in their key: they never join.
-    skip_null_keys: bool,
-    packer: RowPacker,
-}
-
-enum KeyPart {
-    Columns(Vec<usize>),
-    Computed(Box<RowMfp>),
-}
-
-impl Splitter {
-    pub fn new(split: &KeyValPermutation, skip_null_keys: bool) -> Self {
-        let arity = split.permutation.len();
-        let columns: Option<Vec<usize>> = split
-            .key
-            .iter()
-            .map(|e| match e {
-                ScalarExpr::Column(c) => Some(*c),
-                ScalarExpr::Literal(..)
-                | ScalarExpr::Param(..)
-                | ScalarExpr::Unmaterializable(_)
-                | ScalarExpr::Call { .. }
-                | ScalarExpr::If { .. } => None,
-            })
-            .collect();
-        let key = match columns {
-            Some(columns) => KeyPart::Columns(columns),
-            None => KeyPart::Computed(Box::new(RowMfp::new(&map_to(&split.key, arity), &[arity]))),
-        };
-        Splitter {
-            arity,
-            key,
-            value: split.value.clone(),
-            skip_null_keys,
-            packer: RowPacker::new(),
-        }
-    }
-
-    /// Key and value of the row; `None` if the row is dropped.
-    pub fn split(&mut self, row: RowRef<'_>) -> Result<Option<(Row, Row)>, SqlError> {
-        let mut columns: SmallVec<[RowRef<'_>; 24]> = SmallVec::new();
-        let mut datums = row.iter();
-        for _ in 0..self.arity {
-            columns.push(datums.take_packed(1));
-        }
-        let key = match &mut self.key {
-            KeyPart::Columns(key) => {
-                for c in key.iter() {
-                    if self.skip_null_keys && is_null(columns[*c]) {
-                        self.packer.clear();
-                        return Ok(None);
-                    }
-                    self.packer.push_packed(columns[*c]);
-                }
-                self.packer.finish_row()
-            }
-            KeyPart::Computed(mfp) => match mfp.evaluate(&[row], 0)? {
-                Some((key, _)) => key,
-                None => return Ok(None),
-            },
-        };
-        if self.skip_null_keys && key.iter().any(|d| d.is_null()) {
-            return Ok(None);
-        }
-        for c in &self.value {
-            self.packer.push_packed(columns[*c]);
-        }
-        Ok(Some((key, self.packer.finish_row())))
-    }
-}
-
-fn is_null(packed: RowRef<'_>) -> bool {
-    packed.iter().next().is_some_and(|d| d.is_null())
-}
-
 /// An MFP whose output is these expressions.
 pub fn map_to(exprs: &[ScalarExpr], arity: usize) -> Mfp {
     Mfp {
@@ -154,24 +74,14 @@ pub fn split_rows<'s>(
     split: &KeyValPermutation,
     skip_null_keys: bool,
     name: &str,
-) -> (KeyedRows<'s>, Rows<'s>) {
-    let mut splitter = Splitter::new(split, skip_null_keys);
-    row_by_row(
-        rows,
-        &format!("Split {name}"),
-        move |(row, time, diff), out| match splitter.split(row.as_ref()) {
-            Ok(Some((key, value))) => {
-                let bytes = key.byte_len() + value.byte_len();
-                out.oks.push(((key, value), time, diff));
-                bytes
-            }
-            Ok(None) => 0,
-            Err(error) => {
-                out.push_err(&error, time, diff);
-                0
-            }
-        },
-    )
+) -> (KeyedRows<'s>, Option<Rows<'s>>) {
+    let keying = Keying::arranged(
+        &Mfp::identity(split.permutation.len()),
+        split,
+        skip_null_keys,
+    );
+    let (mut keyed, errs) = key_rows(rows, keying, name);
+    (keyed.remove(0), errs)
 }
 
 /// Sends every key to the worker that owns it, and arranges it there.
@@ -334,7 +244,7 @@ pub fn arrange<'s>(
     arity: usize,
     footprint: &Footprint,
     name: &str,
-) -> (Arrangement<'s>, Rows<'s>) {
+) -> (Arrangement<'s>, Option<Rows<'s>>) {
     let split = KeyValPermutation::new(key, arity);
     let (keyed, errs) = split_rows(rows, &split, false, name);
     let arranged = arrange_keyed(keyed, footprint, name);

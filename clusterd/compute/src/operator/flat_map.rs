@@ -66,7 +66,7 @@ impl Calls {
         let arity = mfp.input_arity - added_arity;
         Calls {
             func,
-            arguments: RowMfp::new(&compose(&Mfp::identity(arity), args), &[arity]),
+            arguments: RowMfp::with_values(&compose(&Mfp::identity(arity), args), 0..args.len()),
             mfp: RowMfp::new(mfp, &[arity, added_arity]),
             ctx: EvalCtx::default(),
         }
@@ -126,7 +126,7 @@ impl Calls {
 
     fn begin(&mut self, (row, _, _): &Update) -> Result<TableRows, SqlError> {
         let added = self.arguments.view(&[Row::as_ref(row)], |args| {
-            let args: Vec<Datum<'_>> = (0..args.arity()).map(|i| args.datum(i)).collect();
+            let args: Vec<Datum<'_>> = (0..args.arity()).map(|i| *args.value(i)).collect();
             guarded(|| self.func.eval(&self.ctx, &args))
         })?;
         added.unwrap_or_else(|| Ok(Box::new(std::iter::empty())))

@@ -58,7 +58,7 @@ pub trait GroupLogic: 'static {
 
     /// Takes note of the output of a loaded state without producing it. If the logic returns false, it is
     /// asked to emit that output, which is discarded.
-    fn settle(&mut self, _state: &mut Self::State) -> bool {
+    fn settle(&mut self, _key: &Row, _state: &mut Self::State) -> bool {
         false
     }
 

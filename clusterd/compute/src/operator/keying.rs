@@ -5,11 +5,13 @@ use super::inbox::Inbox;
 use super::ok_err::{
     BYTES_PER_ACTIVATION, BYTES_PER_PIECE, CONTAINER_LEN, Changes, ROWS_PER_PIECE,
 };
+use super::reduce::compose;
 use super::row_mfp::{RowMfp, View};
 use crate::data::types::*;
 use crate::pace::{SchedulerHandle, is_piece_spent};
 use crate::trace::footprint::Footprint;
-use plan::Mfp;
+use plan::lir::KeyValPermutation;
+use plan::{Mfp, ScalarExpr};
 use repr::{RowPacker, RowRef};
 use std::rc::Rc;
 use timely::container::NoopBuilder;
@@ -18,6 +20,9 @@ use timely::dataflow::operators::InputCapability;
 use timely::dataflow::operators::generic::OutputBuilder;
 use timely::dataflow::operators::generic::builder_rc::OperatorBuilder;
 use timely::progress::operate::FrontierInterest;
+
+/// A row may become several updates, which should not make a full message grow.
+const SPARE_UPDATES: usize = 8;
 
 /// Turns evaluated rows into the input of one operator.
 pub trait Keyer {
@@ -53,7 +58,21 @@ impl Keying {
             skip_null_keys,
             packer: RowPacker::new(),
         };
-        Keying::new(RowMfp::new(mfp, &[mfp.input_arity]), vec![Box::new(split)])
+        Keying::new(
+            RowMfp::with_values(mfp, key_arity..key_arity),
+            vec![Box::new(split)],
+        )
+    }
+
+    /// Splits the output of an MFP into the key and the value of an arrangement.
+    pub fn arranged(mfp: &Mfp, split: &KeyValPermutation, skip_null_keys: bool) -> Keying {
+        let value = split.value.iter().copied().map(ScalarExpr::Column);
+        let columns = Vec::from_iter(split.key.iter().cloned().chain(value));
+        Keying::split(&compose(mfp, &columns), split.key.len(), skip_null_keys)
+    }
+
+    pub fn can_fail(&self) -> bool {
+        self.mfp.can_fail()
     }
 
     pub fn input_arity(&self) -> usize {
@@ -79,6 +98,7 @@ impl Keying {
                 if out.len() >= CONTAINER_LEN {
                     send(output, out);
                     out.clear();
+                    out.reserve(CONTAINER_LEN + SPARE_UPDATES);
                 }
             }
         });
@@ -94,8 +114,8 @@ impl Keying {
             keyer.flush(out);
             if !out.is_empty() {
                 send(output, out);
-                out.clear();
             }
+            *out = vec![];
         }
     }
 }
@@ -127,13 +147,13 @@ impl Keyer for Split {
     }
 }
 
-/// One stream for each keyer, and the errors. Keyers are flushed only when the activation ends or the time of
-/// the messages changes, so that they can combine the rows of several messages.
+/// One stream for each keyer, and the errors if there can be any. Keyers are flushed only when the activation
+/// ends or the time of the messages changes, so that they can combine the rows of several messages.
 pub fn key_rows<'s>(
     rows: Rows<'s>,
     mut keying: Keying,
     name: &str,
-) -> (Vec<KeyedRows<'s>>, Rows<'s>) {
+) -> (Vec<KeyedRows<'s>>, Option<Rows<'s>>) {
     let scope = rows.scope();
     let dropped = Footprint::building().dropped();
     let mut builder = OperatorBuilder::new(format!("{name} (keys)"), scope);
@@ -150,8 +170,8 @@ pub fn key_rows<'s>(
             )
         })
         .unzip();
-    let (errs, err_stream) = builder.new_output();
-    let mut errs = OutputBuilder::<T, NoopBuilder<Vec<Update>>>::from(errs);
+    let (errs, err_stream) = keying.can_fail().then(|| builder.new_output()).unzip();
+    let mut errs = errs.map(OutputBuilder::<T, NoopBuilder<Vec<Update>>>::from);
     builder.build(move |_capabilities| {
         let mut inbox: Inbox<Vec<Update>> = Inbox::default();
         // The current message. Its capability also covers the updates that the keyers hold.
@@ -199,7 +219,9 @@ pub fn key_rows<'s>(
                     }
                 }
                 if !errors.is_empty() {
-                    errs.activate()
+                    errs.as_mut()
+                        .expect("the MFP can fail")
+                        .activate()
                         .session_with_builder(held)
                         .give_container(&mut std::mem::take(&mut errors.errs));
                 }

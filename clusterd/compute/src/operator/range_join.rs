@@ -52,6 +52,7 @@ pub fn range_join<'s>(
     let mut sides = vec![];
     for (side, rows) in inputs.into_iter().enumerate() {
         let mut splitter = Splitter::new(plan, side);
+        let can_fail = splitter.whole.can_fail();
         let split = move |(row, time, diff): Update, out: &mut OkErr<KeyedUpdate>| {
             match splitter.split(row.as_ref()) {
                 Ok(keyed) => out.oks.extend(keyed.map(|keyed| (keyed, time, diff))),
@@ -61,7 +62,7 @@ pub fn range_join<'s>(
         };
         let (keyed, key_errs) = row_by_row(rows, &format!("Split {name}"), split);
         sides.push(keyed);
-        errs.push(key_errs);
+        errs.extend(can_fail.then_some(key_errs));
     }
     let both = scope.concatenate(sides);
     let (rows, join_errs) = maintain(both, Matcher::new(plan), footprint, name);
@@ -102,6 +103,7 @@ impl Splitter {
             (compiled(value), c.null_passes[side])
         };
         let comparisons = [&plan.first, &plan.second];
+        let payload_start = plan.keys[side].len() + comparisons.len();
         let absent = || ScalarExpr::null(SqlType::Bool);
         let operands =
             comparisons.map(|c| c.as_ref().map_or_else(absent, |c| c.operands[side].clone()));
@@ -111,7 +113,10 @@ impl Splitter {
         Splitter {
             footprint: Footprint::building(),
             side,
-            whole: compiled(compose(&Mfp::identity(arity), &parts)),
+            whole: RowMfp::with_values(
+                &compose(&Mfp::identity(arity), &parts),
+                payload_start..payload_start,
+            ),
             key_arity: plan.keys[side].len(),
             key: compiled(map_to(&plan.keys[side], arity)),
             operands: comparisons.map(|c| c.as_ref().map(operand)),
@@ -133,7 +138,7 @@ impl Splitter {
             let key = packer.finish_row();
             packer.push(Datum::Bool(self.side == 1));
             parts.pack(keys..keys + 2, packer);
-            packer.push(Datum::Null);
+            packer.push_inline(Datum::Null);
             parts.pack(keys + 2..parts.arity(), packer);
             Some((key, packer.finish_row()))
         });
@@ -274,7 +279,7 @@ impl Matcher {
             return false;
         };
         let moved = work.pending.pop_if(|(other_side, other), other_diff| {
-            (*other_side, &other.payload, other_diff) == (side, &item.payload, -diff)
+            (other_diff, *other_side, &other.payload) == (-diff, side, &item.payload)
                 && other.failure() == item.failure()
         });
         let moved = moved.map(|((_, other), _)| (Search::new(&other, Some(&item)), other));

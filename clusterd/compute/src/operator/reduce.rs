@@ -251,7 +251,7 @@ impl GroupLogic for Sums {
         self.counters.pack(&state.accum)
     }
 
-    fn settle(&mut self, state: &mut SumState) -> bool {
+    fn settle(&mut self, _key: &Row, state: &mut SumState) -> bool {
         state.last_output = self.result(state);
         true
     }

@@ -2,10 +2,11 @@
 //!
 //! Parts are, for example, the key and the value of an arrangement. Each part is scanned once:
 //! columns used by expressions are decoded, columns that are only output are copied as bytes, and
-//! the others are skipped.
+//! the others are skipped. Columns that stay adjacent are copied together.
 
 mod arithmetic;
 mod comparisons;
+mod copies;
 mod program;
 mod slots;
 #[cfg(test)]
@@ -13,13 +14,15 @@ mod tests;
 
 use crate::data::types::{T, WideDiff};
 use crate::operator::ok_err::Changes;
+use copies::Copies;
 use plan::mfp::TemporalBound;
 use plan::scalar::EvalCtx;
 use plan::{Mfp, ScalarExpr, guarded};
 use program::Program;
-use repr::{ColumnUse, Datum, Row, RowArena, RowPacker, RowRef, Selection, SqlError};
+use repr::{Datum, Row, RowArena, RowPacker, RowRef, Selection, SqlError};
 use slots::Slots;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// A compiled [`Mfp`].
 pub struct RowMfp {
@@ -58,7 +61,7 @@ impl Presence {
     }
 }
 
-/// An output row that is not packed yet.
+/// An output row that is not packed yet. After its values, a run of copied columns counts as one.
 pub struct View<'v, 'a> {
     slots: &'v [Datum<'a>],
     slices: &'v [RowRef<'a>],
@@ -68,17 +71,6 @@ pub struct View<'v, 'a> {
 impl<'a> View<'_, 'a> {
     pub fn arity(&self) -> usize {
         self.output.len()
-    }
-
-    #[inline]
-    pub fn datum(&self, column: usize) -> Datum<'a> {
-        match self.output[column] {
-            Output::Slot(slot) => self.slots[slot],
-            Output::Slice(slice) => self.slices[slice]
-                .iter()
-                .next()
-                .expect("a slice holds one datum"),
-        }
     }
 
     /// A column that was compiled as a value: see [`RowMfp::with_values`].
@@ -108,10 +100,10 @@ impl<'a> View<'_, 'a> {
     }
 
     #[inline]
-    pub fn pack(&self, columns: std::ops::Range<usize>, packer: &mut RowPacker) {
+    pub fn pack(&self, columns: Range<usize>, packer: &mut RowPacker) {
         for output in &self.output[columns] {
             match output {
-                Output::Slot(slot) => packer.push(self.slots[*slot]),
+                Output::Slot(slot) => packer.push_inline(self.slots[*slot]),
                 Output::Slice(slice) => packer.push_packed(self.slices[*slice]),
             }
         }
@@ -124,38 +116,41 @@ impl RowMfp {
         Self::permuted(mfp, part_arities, &|c| c)
     }
 
-    /// Like [`RowMfp::new`], for callers that pack only the first `packed` output columns: the
-    /// others are available as values.
-    pub fn with_values(mfp: &Mfp, part_arities: &[usize], packed: usize) -> Self {
-        Self::compile(mfp, part_arities, &|c| c, packed)
+    /// For [`RowMfp::view`] of rows in one part. These output columns are available as values.
+    /// Earlier ones can be packed one by one, and later ones together.
+    pub fn with_values(mfp: &Mfp, values: Range<usize>) -> Self {
+        Self::compile(mfp, &[mfp.input_arity], &|c| c, values)
     }
 
     /// Column `c` of the MFP's input is column `map(c)` of the parts.
     pub fn permuted(mfp: &Mfp, part_arities: &[usize], map: &dyn Fn(usize) -> usize) -> Self {
-        Self::compile(mfp, part_arities, map, usize::MAX)
+        Self::compile(mfp, part_arities, map, 0..0)
     }
 
     fn compile(
         mfp: &Mfp,
         part_arities: &[usize],
         map: &dyn Fn(usize) -> usize,
-        packed: usize,
+        values: Range<usize>,
     ) -> Self {
         let reference = renumbered(mfp, part_arities.iter().sum(), map);
-        let (decoded, copied) = demand(&reference, packed);
+        let parts = Vec::from_iter(part_arities.iter().scan(0, |end, arity| {
+            *end += arity;
+            Some(*end - arity..*end)
+        }));
+        let copies = Copies::new(&reference, &parts, values);
+        let decoded = demand(&reference, &copies);
 
         let literals = literals(&reference);
         let first = literals.len();
         let arity = reference.input_arity;
         let mut slots: BTreeMap<usize, usize> =
             decoded.range(..arity).copied().zip(first..).collect();
-        let slices: BTreeMap<usize, usize> = copied.iter().copied().zip(0..).collect();
-        let mut uses = (0..arity).map(|c| ColumnUse {
-            decode: decoded.contains(&c),
-            copy: copied.contains(&c),
-        });
-        let of_part = |arity: &usize| Selection::new(uses.by_ref().take(*arity));
-        let selections = part_arities.iter().map(of_part).collect();
+        let of_part = |part: &Range<usize>| {
+            let decoded = Vec::from_iter(decoded.range(part.clone()).map(|c| c - part.start));
+            Selection::new(part.len(), &decoded, copies.within(part))
+        };
+        let selections = parts.iter().map(of_part).collect();
 
         let mut program = Program::new(first + slots.len());
         let to_slots = |expr: &ScalarExpr, slots: &BTreeMap<usize, usize>| {
@@ -180,18 +175,13 @@ impl RowMfp {
             *bound.expression_mut() = to_slots(bound.expression(), &slots);
             bound
         });
-        let output = reference
-            .projection
-            .iter()
-            .enumerate()
-            .map(|(i, c)| match slices.get(c) {
-                Some(slice) if i < packed => Output::Slice(*slice),
-                Some(_) | None => Output::Slot(slots[c]),
-            });
+        let output = copies
+            .outputs()
+            .map(|(column, run)| run.map_or_else(|| Output::Slot(slots[&column]), Output::Slice));
         RowMfp {
             temporal: temporal.collect(),
             output: output.collect(),
-            slots: Slots::new(literals, program.slots(), slices.len()),
+            slots: Slots::new(literals, program.slots(), copies.count()),
             first_load: first,
             selections,
             program,
@@ -206,6 +196,11 @@ impl RowMfp {
     /// The number of columns of all parts together.
     pub fn input_arity(&self) -> usize {
         self.reference.input_arity
+    }
+
+    /// Whether any row can be an error.
+    pub fn can_fail(&self) -> bool {
+        self.program.can_fail() || !self.temporal.is_empty()
     }
 
     /// Evaluates the row and adds the result to `out`, including errors.
@@ -239,7 +234,7 @@ impl RowMfp {
         // only after all steps. Nothing writes the literals, which are before `first_load`.
         let (slots, slices) = unsafe { self.slots.for_row() };
         load(
-            &self.selections,
+            &mut self.selections,
             parts,
             &mut slots[self.first_load..],
             slices,
@@ -294,7 +289,7 @@ impl RowMfp {
         // SAFETY: as in `evaluate`.
         let (slots, slices) = unsafe { self.slots.for_row() };
         load(
-            &self.selections,
+            &mut self.selections,
             parts,
             &mut slots[self.first_load..],
             slices,
@@ -320,7 +315,9 @@ impl RowMfp {
         parts: &[RowRef<'_>],
         show: impl FnOnce(View<'_, '_>) -> R,
     ) -> Result<Option<R>, SqlError> {
-        let output: Vec<Output> = (0..self.output.len()).map(Output::Slot).collect();
+        let output: Vec<Output> = (0..self.reference.projection.len())
+            .map(Output::Slot)
+            .collect();
         Ok(self.evaluate_by_reference(parts, 0)?.map(|(row, _)| {
             show(View {
                 slots: &row.unpack(),
@@ -366,29 +363,25 @@ fn renumbered(mfp: &Mfp, parts_arity: usize, map: &dyn Fn(usize) -> usize) -> Mf
     }
 }
 
-/// The columns whose values are needed (including mapped ones), and those of the first `packed`
-/// output columns, whose bytes are copied.
-fn demand(mfp: &Mfp, packed: usize) -> (BTreeSet<usize>, BTreeSet<usize>) {
-    let (mut decoded, mut copied) = (BTreeSet::new(), BTreeSet::new());
+/// The columns whose values are needed, including mapped ones.
+fn demand(mfp: &Mfp, copies: &Copies) -> BTreeSet<usize> {
+    let mut decoded = BTreeSet::from_iter(
+        copies
+            .outputs()
+            .filter_map(|(column, run)| run.is_none().then_some(column)),
+    );
     for (_, predicate) in &mfp.predicates {
         predicate.support_into(&mut decoded);
     }
     for bound in &mfp.temporal {
         bound.expression().support_into(&mut decoded);
     }
-    for (i, c) in mfp.projection.iter().enumerate() {
-        if *c < mfp.input_arity && i < packed {
-            copied.insert(*c);
-        } else {
-            decoded.insert(*c);
-        }
-    }
     for (i, expr) in mfp.expressions.iter().enumerate().rev() {
         if decoded.contains(&(mfp.input_arity + i)) {
             expr.support_into(&mut decoded);
         }
     }
-    (decoded, copied)
+    decoded
 }
 
 /// The distinct literals of the MFP, sorted.
@@ -422,14 +415,14 @@ fn replace_literals(expr: &mut ScalarExpr, literals: &[Row]) {
 }
 
 fn load<'a>(
-    selections: &[Selection],
+    selections: &mut [Selection],
     parts: &[RowRef<'a>],
     slots: &mut [Datum<'a>],
     slices: &mut [RowRef<'a>],
 ) {
     assert_eq!(selections.len(), parts.len());
     let (mut slots, mut slices) = (slots.iter_mut(), slices.iter_mut());
-    for (selection, part) in selections.iter().zip(parts) {
+    for (selection, part) in selections.iter_mut().zip(parts) {
         selection.read(*part, &mut slots, &mut slices);
     }
 }

@@ -25,7 +25,8 @@ pub struct SourcePort {
     /// The updates of the table that it has taken.
     pub rows_read: u64,
     sink: Sink,
-    errs: SourceInput<Update>,
+    /// `None` if no row can fail.
+    errs: Option<SourceInput<Update>>,
     /// Updates that have not been sent yet.
     out: Changes,
     /// Bytes of rows produced since the last call of `take_made`.
@@ -44,7 +45,7 @@ enum Sink {
 }
 
 impl SourcePort {
-    fn new(shard: ShardId, sink: Sink, errs: SourceInput<Update>) -> Self {
+    fn new(shard: ShardId, sink: Sink, errs: Option<SourceInput<Update>>) -> Self {
         SourcePort {
             shard,
             rows_read: 0,
@@ -59,7 +60,7 @@ impl SourcePort {
         shard: ShardId,
         mfp: RowMfp,
         oks: SourceInput<Update>,
-        errs: SourceInput<Update>,
+        errs: Option<SourceInput<Update>>,
     ) -> Self {
         Self::new(shard, Sink::Rows { mfp, oks }, errs)
     }
@@ -69,7 +70,7 @@ impl SourcePort {
         shard: ShardId,
         keying: Keying,
         oks: Vec<SourceInput<KeyedUpdate>>,
-        errs: SourceInput<Update>,
+        errs: Option<SourceInput<Update>>,
     ) -> Self {
         Self::new(shard, Sink::Keyed { keying, oks }, errs)
     }
@@ -102,7 +103,9 @@ impl SourcePort {
                 });
             }
         }
-        send_full(&mut self.errs, &mut self.out.errs);
+        if let Some(errs) = &mut self.errs {
+            send_full(errs, &mut self.out.errs);
+        }
     }
 
     /// Bytes of rows produced since the last call.
@@ -118,7 +121,10 @@ impl SourcePort {
                 keying.flush(|output, keyed| oks[output].send_batch(keyed))
             }
         }
-        send(&mut self.errs, &mut self.out.errs);
+        match &mut self.errs {
+            Some(errs) => send(errs, &mut self.out.errs),
+            None => assert!(self.out.errs.is_empty(), "the MFP cannot fail"),
+        }
     }
 
     /// Promises that no more updates before `upper` will be added. All earlier ones must have been
@@ -128,7 +134,9 @@ impl SourcePort {
             Sink::Rows { oks, .. } => oks.advance_to(upper),
             Sink::Keyed { oks, .. } => oks.iter_mut().for_each(|oks| oks.advance_to(upper)),
         }
-        self.errs.advance_to(upper);
+        if let Some(errs) = &mut self.errs {
+            errs.advance_to(upper);
+        }
     }
 }
 

@@ -23,48 +23,80 @@ use crate::data::ordered::{self, OrderKey};
 use crate::data::packed::{Entry, ListBuilder, PackedList, difference};
 use crate::data::types::*;
 use crate::operator::groups::{GroupLogic, Head, maintain};
-use crate::operator::ok_err::{Changes, row_by_row};
+use crate::operator::keying::{Keyer, Keying};
+use crate::operator::ok_err::Changes;
+use crate::operator::reduce::compose;
+use crate::operator::row_mfp::{RowMfp, View};
 use crate::trace::footprint::Footprint;
 use plan::lir::TopKPlan;
 use plan::mir::ColumnOrder;
 use plan::scalar::EvalCtx;
-use plan::{ScalarExpr, guarded};
+use plan::{Mfp, ScalarExpr, guarded};
 use repr::{Datum, Diff, Row, RowArena, RowPacker, RowRef, SqlError, SqlState};
 use std::hash::{BuildHasher, RandomState};
 
 /// Heads are made for this limit if it is not a constant. A greater one costs a further read.
 const USUAL_LIMIT: u64 = 16;
 
+/// Derives the input of [`top_k`] from the output of an MFP.
+pub fn keying(input: &Mfp, plan: &TopKPlan) -> Keying {
+    let (key_arity, sorted) = (
+        plan.group_key.len(),
+        plan.order_key.iter().map(|term| term.column),
+    );
+    let columns = plan
+        .group_key
+        .iter()
+        .copied()
+        .chain(sorted)
+        .chain(0..plan.arity);
+    let mfp = compose(input, &Vec::from_iter(columns.map(ScalarExpr::Column)));
+    let keys = OrderedKeys {
+        key_arity,
+        order: RowOrder::new(plan),
+        packer: RowPacker::new(),
+    };
+    Keying::new(
+        RowMfp::with_values(&mfp, key_arity..key_arity + plan.order_key.len()),
+        vec![Box::new(keys)],
+    )
+}
+
 /// The first rows per group, and the errors of the limit.
 pub fn top_k<'s>(
-    rows: Rows<'s>,
+    keyed: KeyedRows<'s>,
     plan: &TopKPlan,
     footprint: &Footprint,
     name: &str,
-) -> (Rows<'s>, Vec<Rows<'s>>) {
-    if keeps_all(plan) {
-        return (rows, vec![]);
+) -> (Rows<'s>, Rows<'s>) {
+    maintain(keyed, TopK::new(plan), footprint, name)
+}
+
+/// Reads the group's key, the values of the order, and the row.
+struct OrderedKeys {
+    key_arity: usize,
+    order: RowOrder,
+    packer: RowPacker,
+}
+
+impl Keyer for OrderedKeys {
+    fn add(
+        &mut self,
+        row: &View<'_, '_>,
+        time: T,
+        diff: WideDiff,
+        out: &mut Vec<KeyedUpdate>,
+    ) -> usize {
+        row.pack(0..self.key_arity, &mut self.packer);
+        let key = self.packer.finish_row();
+        let payload = self.key_arity + self.order.terms.len()..row.arity();
+        let value = self.order.encode(
+            |at, _| *row.value(self.key_arity + at),
+            |packer| row.pack(payload.clone(), packer),
+        );
+        out.push(((key, value.to_row()), time, diff));
+        value.byte_len()
     }
-    let (group_key, mut order, mut packer) = (
-        plan.group_key.clone(),
-        RowOrder::new(plan),
-        RowPacker::new(),
-    );
-    let (keyed, _) = row_by_row(
-        rows,
-        &format!("{name} (keys)"),
-        move |(row, time, diff), out| {
-            packer.extend(group_key.iter().map(|column| row.column(*column)));
-            out.oks.push((
-                (packer.finish_row(), order.encode(row.as_ref()).to_row()),
-                time,
-                diff,
-            ));
-            row.byte_len()
-        },
-    );
-    let (oks, errs) = maintain(keyed, TopK::new(plan), footprint, name);
-    (oks, vec![errs])
 }
 
 /// For a loop, which has no trace to refill a head from. Its updates have the group's key, and the row.
@@ -104,17 +136,25 @@ impl RowOrder {
         }
     }
 
-    fn encode(&mut self, row: RowRef<'_>) -> RowRef<'_> {
+    /// `value` gets the position of a term and its column.
+    #[inline]
+    fn encode<'a>(
+        &mut self,
+        value: impl Fn(usize, usize) -> Datum<'a>,
+        pack_row: impl Fn(&mut RowPacker),
+    ) -> RowRef<'_> {
         self.key.begin(0);
-        for term in &self.terms {
+        for (at, term) in self.terms.iter().enumerate() {
             self.key
-                .push(row.column(term.column), term.desc, term.nulls_last);
+                .push(value(at, term.column), term.desc, term.nulls_last);
         }
         if fault_injection::is("h25") {
+            let mut row = RowPacker::new();
+            pack_row(&mut row);
             self.key
-                .push(Datum::MzTimestamp(by_chance(row)), false, true);
+                .push(Datum::MzTimestamp(by_chance(row.as_row_ref())), false, true);
         }
-        self.key.finish(Some(row))
+        self.key.finish_with(pack_row)
     }
 }
 
@@ -183,6 +223,14 @@ impl TopK {
         }
     }
 
+    /// Sets `self.output` to the rows of a group. It has none if there is an error.
+    fn select_or_fail(&mut self, key: &Row, state: &Group) -> Option<SqlError> {
+        self.output.clear();
+        self.select(key, state.head.as_ref()?)
+            .err()
+            .inspect(|_| self.output.clear())
+    }
+
     /// Appends the first rows of a group to `self.output`.
     fn select(&mut self, key: &Row, rows: &Head) -> Result<(), SqlError> {
         if rows.is_empty() {
@@ -220,7 +268,13 @@ impl GroupLogic for TopK {
     fn apply_row(&mut self, state: &mut Group, row: RowRef<'_>, diff: WideDiff) {
         let head = state.head.get_or_insert_with(|| Head::new(self.head_rows));
         match &mut self.order {
-            Some(order) => head.add(order.encode(row), diff),
+            Some(order) => head.add(
+                order.encode(
+                    |_, column| row.column(column),
+                    |packer| packer.extend_row(row),
+                ),
+                diff,
+            ),
             None => head.add(row, diff),
         }
     }
@@ -239,15 +293,14 @@ impl GroupLogic for TopK {
         self.offset.saturating_add(limit).max(1) as usize
     }
 
+    fn settle(&mut self, key: &Row, state: &mut Group) -> bool {
+        state.error = self.select_or_fail(key, state);
+        state.output = self.output.list().into();
+        true
+    }
+
     fn emit(&mut self, key: &Row, state: &mut Group, time: T, out: &mut Changes) {
-        self.output.clear();
-        let error = state
-            .head
-            .as_ref()
-            .and_then(|head| self.select(key, head).err());
-        if error.is_some() {
-            self.output.clear();
-        }
+        let error = self.select_or_fail(key, state);
         if self.output.list() != state.output.list() {
             for (row, diff) in difference(state.output.list(), self.output.list()) {
                 out.oks.push((row.to_row(), time, diff));

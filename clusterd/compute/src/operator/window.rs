@@ -40,14 +40,15 @@ mod totals;
 mod values;
 
 use crate::data::types::*;
-use crate::operator::arrange::split_rows;
 use crate::operator::groups::{GroupLogic, maintain};
+use crate::operator::keying::Keying;
 use crate::operator::ok_err::Changes;
+use crate::operator::reduce::compose;
 use crate::trace::footprint::{Footprint, NegativeCounter};
 use extent::Extent;
 use order::Ordered;
 use partition::{Partition, Prefixes, Span, free};
-use plan::lir::{KeyValPermutation, WindowPlan};
+use plan::lir::WindowPlan;
 use plan::mir::ColumnOrder;
 use plan::window::{Prefix, Spec};
 use plan::{Mfp, ScalarExpr, WindowFunc};
@@ -59,25 +60,26 @@ use std::ops::Bound;
 use std::rc::Rc;
 use values::Computation;
 
+/// Derives the input of [`window`] from the output of an MFP.
+pub fn keying(input: &Mfp, plan: &WindowPlan) -> Keying {
+    let columns = plan.partition_key.iter().copied().chain(0..plan.arity);
+    Keying::split(
+        &compose(input, &Vec::from_iter(columns.map(ScalarExpr::Column))),
+        plan.partition_key.len(),
+        false,
+    )
+}
+
 /// The rows with the functions' values, and errors. Rows that the MFP `above` drops may be missing.
 pub fn window<'s>(
-    rows: Rows<'s>,
+    keyed: KeyedRows<'s>,
     plan: &WindowPlan,
     above: Option<&Mfp>,
     footprint: &Footprint,
     name: &str,
-) -> (Rows<'s>, Vec<Rows<'s>>) {
-    let key = plan.partition_key.iter();
-    let key: Vec<ScalarExpr> = key.map(|c| ScalarExpr::Column(*c)).collect();
-    let split = KeyValPermutation {
-        permutation: (0..plan.arity).map(|c| c + key.len()).collect(),
-        value: (0..plan.arity).collect(),
-        key,
-    };
-    let (keyed, split_errs) = split_rows(rows, &split, false, name);
+) -> (Rows<'s>, Rows<'s>) {
     let logic = Windows::new(plan, above, footprint.negative_counter());
-    let (oks, errs) = maintain(keyed, logic, footprint, name);
-    (oks, vec![split_errs, errs])
+    maintain(keyed, logic, footprint, name)
 }
 
 /// For a loop, which keeps the partitions itself.

@@ -68,7 +68,7 @@ pub fn render<'s>(
         });
     }
     let inputs = bundles;
-    let mut errs: Vec<Rows<'s>> = inputs.iter().map(|b| b.errs.clone()).collect();
+    let mut errs: Vec<Rows<'s>> = inputs.iter().flat_map(|b| b.errs.clone()).collect();
     let rows = match plan {
         JoinPlan::Linear {
             start,
@@ -93,7 +93,7 @@ pub fn render<'s>(
             union(cx.scope, parts)
         }
     };
-    Ok(Bundle::from_rows(rows, union(cx.scope, errs)))
+    Ok(Bundle::from_rows(rows, errs))
 }
 
 /// If no other operator reads the start of the join, its rows are split into the first stage's key
@@ -165,7 +165,7 @@ fn linear<'s>(
             Stream::Rows(rows) => {
                 let split = KeyValPermutation::new(&stage.stream_key, stage.stream_arity);
                 let (keyed, key_errs) = split_rows(rows, &split, true, &name);
-                errs.push(key_errs);
+                errs.extend(key_errs);
                 Arrangement {
                     split: Rc::new(split),
                     arranged: arrange_keyed(keyed, &cx.footprint, &name),
@@ -207,7 +207,7 @@ fn delta_path<'s>(
             .ok_or(RenderError::MissingArrangement)?;
         let split = KeyValPermutation::new(&stage.stream_key, stage.stream_arity);
         let (keyed, key_errs) = split_rows(rows, &split, true, &name);
-        errs.push(key_errs);
+        errs.extend(key_errs);
         let ties = if stage.lookup < path.source {
             Ties::Included
         } else {

@@ -41,7 +41,6 @@ mod rows;
 
 use crate::config::MEMORY_BYTES;
 use crate::data::types::Rows;
-use crate::operator::ok_err::union;
 use crate::render::{Bundle, Context, RenderError};
 use egress::Egress;
 use groups::Groups;
@@ -106,7 +105,7 @@ pub fn render<'s>(
         });
         let mut errs = body.outer_errors;
         errs.extend([errors, exceeded]);
-        step.map(|_| Bundle::from_rows(result, union(outer, errs)))
+        step.map(|_| Bundle::from_rows(result, errs))
     })
 }
 

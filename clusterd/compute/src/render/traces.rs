@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use timely::progress::Antichain;
+use timely::progress::frontier::AntichainRef;
 
 /// An exported arrangement and the arrangement of its collection's errors.
 pub struct TraceEntry {
@@ -73,23 +74,18 @@ impl TraceEntry {
     }
 
     fn upper_with(&mut self, complete_before: impl Fn(&Activity) -> T) -> Option<T> {
-        let upper_of = |trace: &mut RowTrace, writer: &Activity| {
-            let mut upper = Antichain::new();
-            trace.read_upper(&mut upper);
-            let upper = upper.first().copied();
-            upper.map(|upper| upper.max(complete_before(writer)))
-        };
-        let oks = upper_of(&mut self.oks, &self.oks_writer);
-        let errs = upper_of(&mut self.errs, &self.errs_writer);
+        let oks = upper_of(&self.oks).map(|upper| upper.max(complete_before(&self.oks_writer)));
+        let errs = upper_of(&self.errs).map(|upper| upper.max(complete_before(&self.errs_writer)));
         [oks, errs].into_iter().flatten().min()
     }
 
     fn allow_merging(&mut self) {
-        let mut upper = Antichain::new();
-        self.oks.read_upper(&mut upper);
-        self.oks.set_physical_compaction(upper.borrow());
-        self.errs.read_upper(&mut upper);
-        self.errs.set_physical_compaction(upper.borrow());
+        for trace in [&mut self.oks, &mut self.errs] {
+            let upper = upper_of(trace);
+            if trace.get_physical_compaction().first() != upper.as_ref() {
+                trace.set_physical_compaction(AntichainRef::new(upper.as_slice()));
+            }
+        }
     }
 
     fn compact_to(&mut self, frontier: T) {
@@ -132,6 +128,11 @@ impl TraceEntry {
         }
         least
     }
+}
+
+/// Differential's `read_upper` visits all batches.
+fn upper_of(trace: &RowTrace) -> Option<T> {
+    trace.trace_box_unstable().borrow().trace().upper()
 }
 
 /// An exported arrangement, with the token that keeps its dataflow alive.

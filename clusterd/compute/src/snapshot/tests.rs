@@ -3,7 +3,6 @@
 use super::*;
 use crate::data::types::KeyedUpdate;
 use crate::mailbox::Mailbox;
-use crate::operator::arrange::Splitter;
 use crate::random::Random;
 use crate::trace::batch::batch_of;
 use crate::trace::stored;
@@ -47,10 +46,12 @@ fn partly_on_disk(
         workers,
     };
     let of_worker = |worker| {
-        let mut splitter = Splitter::new(&split, false);
+        let key = Vec::from_iter(split.key.iter().filter_map(ScalarExpr::as_column));
         let batch = |(updates, time): (&Rows, T)| {
             let keyed = updates.iter().map(|(row, diff)| -> KeyedUpdate {
-                let pair = splitter.split(row.as_ref()).unwrap().unwrap();
+                let pair = [&key, &split.value]
+                    .map(|columns| Row::pack(columns.iter().map(|c| row.column(*c))))
+                    .into();
                 (pair, time, (*diff).into())
             });
             let own = keyed.filter(|((key, _), ..)| shape.local_worker_of(key.as_ref()) == worker);

@@ -1,11 +1,9 @@
 //! Batches of an arrangement: sorted by key, value and time, packed tightly. Keys are in SQL order
 //! (see `key`), and values in the order of their packed bytes.
-//!
-//! Merges copy long runs: where several keys of one batch lie between two keys of the other, their
-//! bytes are copied at once, and only times and differences are processed one by one.
 
 mod buffer;
 mod builder;
+mod merge;
 mod positions;
 mod runs;
 mod shared;
@@ -20,12 +18,10 @@ pub use builder::{BatchBuilder, span};
 use differential_dataflow::consolidation::consolidate;
 use differential_dataflow::trace::implementations::BatchContainer;
 use differential_dataflow::trace::{BatchReader, Cursor, Description};
+pub use merge::{Combiner, NewCombiner, SortedMerger};
 use repr::{Row, RowRef};
-pub use runs::{Combiner, NewCombiner, RunMerger, at_once};
+pub use runs::RunMerger;
 pub use shared::RowBatch;
-use std::cmp::Ordering;
-use timely::PartialOrder;
-use timely::progress::frontier::AntichainRef;
 
 /// An immutable, sorted list of updates.
 pub struct SortedBatch {
@@ -80,21 +76,30 @@ impl Updates {
         self.ends.push(self.times.len());
     }
 
-    /// The update that each of these values has as its only one, if they all have the same.
-    #[inline(always)]
-    fn shared_by(&self, vals: std::ops::Range<usize>) -> Option<(T, WideDiff)> {
-        let (start, end) = self.bounds(vals.start);
-        let is_shared = end - start == 1 && self.ends.start(vals.end) == end;
-        is_shared.then(|| (self.times[start], self.diffs[start]))
-    }
-
-    /// Adds one value or more, each with this update.
-    #[inline]
-    fn push_shared(&mut self, vals: usize, time: T, diff: WideDiff) {
-        self.push_single(time, diff);
-        self.count += vals - 1;
-        self.retractions += (vals - 1) * usize::from(!diff.is_present());
-        self.ends.push_empty(vals - 1);
+    /// Adds these values of another batch, with times advanced to `since`. If one has several updates,
+    /// which might cancel out, it adds nothing and returns false.
+    fn extend_singles(&mut self, other: &Updates, vals: std::ops::Range<usize>, since: T) -> bool {
+        let (start, end) = other.bounds(vals.start);
+        if end - start == 1 && other.ends.start(vals.end) == end {
+            let (repeats, diff) = (vals.len() - 1, other.diffs[start]);
+            self.push_single(other.times[start].max(since), diff);
+            self.count += repeats;
+            self.retractions += repeats * usize::from(!diff.is_present());
+            self.ends.push_empty(repeats);
+            return true;
+        }
+        if vals
+            .clone()
+            .map(|val| other.ends.bounds(val))
+            .any(|(start, end)| end > start + 1)
+        {
+            return false;
+        }
+        for val in vals {
+            let update = other.ends.start(val + 1) - 1;
+            self.push_single(other.times[update].max(since), other.diffs[update]);
+        }
+        true
     }
 
     /// Adds a value with these updates; false if they cancel out.
@@ -238,12 +243,6 @@ impl SortedBatch {
         rows + self.val_ends.heap_bytes() + self.updates.heap_bytes()
     }
 
-    /// Whether the key has too many values to copy in one piece.
-    fn has_large_key(&self, key: usize) -> bool {
-        let (start, end) = self.val_ends.bounds(key);
-        end - start > VALUES_AT_ONCE
-    }
-
     fn new(parts: Parts, description: Description<T>) -> Self {
         let Parts {
             keys,
@@ -379,302 +378,6 @@ impl Cursor for SortedCursor {
     }
 }
 
-/// A merge of two batches in progress.
-pub struct SortedMerger {
-    /// Keys already merged from each batch.
-    at: [usize; 2],
-    /// The next key, if only some of its values have been merged.
-    within: Option<Within>,
-    parts: Parts,
-    /// Allocations for `parts` that are still to be made.
-    wanted: PendingColumns,
-    description: Description<T>,
-    /// Earlier times are advanced to this one.
-    since: T,
-    stash: Vec<(T, WideDiff)>,
-}
-
-/// A key that is merged value by value.
-struct Within {
-    /// Which batches contain the key.
-    in_first: bool,
-    in_second: bool,
-    /// The next value in each batch, and the end of the key's values there.
-    at: [usize; 2],
-    end: [usize; 2],
-    /// Number of values in the output before this key.
-    vals_before: usize,
-}
-
-/// A key with more values than this is copied in several pieces.
-const VALUES_AT_ONCE: usize = 1 << 10;
-
-impl SortedMerger {
-    /// Merges about `fuel` updates, and takes them off it. If any fuel is left, the merge is complete.
-    pub fn work(&mut self, first: &RowBatch, second: &RowBatch, fuel: &mut isize) {
-        if self.wanted.get(&mut self.parts) {
-            // An allocation is enough work for this call.
-            *fuel = 0;
-            return;
-        }
-        let mut left = *fuel;
-        // A key that is partly merged counts as not merged.
-        while left > 0 && (self.at[0] < first.keys.len() || self.at[1] < second.keys.len()) {
-            left -= self.merge_some(first, second, left);
-        }
-        *fuel = left;
-    }
-
-    pub fn done(self) -> RowBatch {
-        RowBatch::new(SortedBatch::new(self.parts, self.description))
-    }
-
-    /// Merges two adjacent batches.
-    pub fn across(
-        first: &SortedBatch,
-        second: &SortedBatch,
-        compaction_frontier: AntichainRef<'_, T>,
-    ) -> Self {
-        use differential_dataflow::lattice::Lattice;
-        assert!(
-            PartialOrder::less_equal(first.upper(), second.lower()),
-            "the second batch is later"
-        );
-        let since = first
-            .description
-            .since()
-            .join(second.description.since())
-            .join(&compaction_frontier.to_owned());
-        // An empty frontier: times need not be distinguished any more.
-        let since_time = since.first().copied().unwrap_or(T::MAX);
-        let mut parts = Parts::default();
-        let extent = Extent::of(first).and(Extent::of(second));
-        SortedMerger {
-            at: [0, 0],
-            within: None,
-            wanted: PendingColumns::new(extent, &mut parts),
-            parts,
-            description: Description::new(first.lower().clone(), second.upper().clone(), since),
-            since: since_time,
-            stash: vec![],
-        }
-    }
-
-    pub fn heap_bytes(&self) -> usize {
-        self.parts.heap_bytes()
-    }
-
-    /// Merges a run of keys of one batch, or some values of a key; returns the approximate number
-    /// of updates.
-    fn merge_some(&mut self, first: &SortedBatch, second: &SortedBatch, fuel: isize) -> isize {
-        if let Some(within) = self.within.take() {
-            return self.merge_key(first, second, within, fuel);
-        }
-        let [a, b] = self.at;
-        let in_first = (a < first.keys.len()).then(|| first.keys.prefixed(a));
-        let in_second = (b < second.keys.len()).then(|| second.keys.prefixed(b));
-        let order = match (in_first, in_second) {
-            (Some(in_first), Some(in_second)) => in_first.compare(in_second),
-            (Some(_), None) => Ordering::Less,
-            (None, _) => Ordering::Greater,
-        };
-        let run_end = |batch: &SortedBatch, start: usize, before: Option<PrefixedBytes<'_>>| {
-            let end = batch.keys.len().min(start + VALUES_AT_ONCE);
-            before.map_or(end, |key| batch.keys.seek(start + 1..end, key))
-        };
-        if order == Ordering::Less && !first.has_large_key(a) {
-            return self.copy_run(first, 0, run_end(first, a, in_second), fuel);
-        }
-        if order == Ordering::Greater && !second.has_large_key(b) {
-            return self.copy_run(second, 1, run_end(second, b, in_first), fuel);
-        }
-        let values = |batch: &SortedBatch, takes_part: bool, key: usize| {
-            if takes_part {
-                batch.val_ends.bounds(key)
-            } else {
-                (0, 0)
-            }
-        };
-        let (a, a_end) = values(first, order.is_le(), a);
-        let (b, b_end) = values(second, order.is_ge(), b);
-        let within = Within {
-            in_first: order.is_le(),
-            in_second: order.is_ge(),
-            at: [a, b],
-            end: [a_end, b_end],
-            vals_before: self.parts.vals.len(),
-        };
-        self.merge_key(first, second, within, fuel)
-    }
-
-    /// Copies keys of one batch up to `end`, or until the fuel is used up.
-    fn copy_run(&mut self, source: &SortedBatch, side: usize, end: usize, fuel: isize) -> isize {
-        let start = self.at[side];
-        let before = self.parts.updates.count;
-        let fuel = fuel.max(1) as usize;
-        let vals = source.val_ends.start(start)..source.val_ends.start(end);
-        if vals.len() <= fuel
-            && let Some((time, diff)) = source.updates.shared_by(vals.clone())
-        {
-            (self.parts.updates).push_shared(vals.len(), time.max(self.since), diff);
-            self.copy_rows(source, start, end);
-            self.at[side] = end;
-            return 1 + vals.len() as isize;
-        }
-        let (mut copied, mut next) = (start, start);
-        while next < end && self.parts.updates.count - before < fuel {
-            let key = next;
-            let (val_start, val_end) = source.val_ends.bounds(key);
-            if val_end - val_start > VALUES_AT_ONCE {
-                break;
-            }
-            next += 1;
-            if self.has_only_singles(source, val_start, val_end) {
-                for val in val_start..val_end {
-                    let (update, _) = source.updates.bounds(val);
-                    self.parts.updates.push_single(
-                        source.updates.times[update].max(self.since),
-                        source.updates.diffs[update],
-                    );
-                }
-            } else {
-                // Some values may cancel out: first copy the run before this key as it is.
-                self.copy_rows(source, copied, key);
-                copied = key + 1;
-                self.copy_key(source, key);
-            }
-        }
-        self.copy_rows(source, copied, next);
-        self.at[side] = next;
-        1 + (self.parts.updates.count - before) as isize
-    }
-
-    #[inline]
-    fn has_only_singles(&self, source: &SortedBatch, val_start: usize, val_end: usize) -> bool {
-        (val_start..val_end).all(|val| {
-            let (start, end) = source.updates.bounds(val);
-            end - start == 1
-        })
-    }
-
-    /// Copies the bytes of keys and values whose updates have already been added.
-    fn copy_rows(&mut self, source: &SortedBatch, start: usize, end: usize) {
-        if start < end {
-            let at = self.parts.vals.len();
-            self.parts.keys.extend_from(&source.keys, start..end);
-            self.parts.vals.extend_from(
-                &source.vals,
-                source.val_ends.start(start)..source.val_ends.start(end),
-            );
-            self.parts
-                .val_ends
-                .extend_from(&source.val_ends, start..end, at);
-        }
-    }
-
-    fn stash(&mut self, source: &SortedBatch, val: usize) {
-        let (start, end) = source.updates.bounds(val);
-        for i in start..end {
-            self.stash.push((
-                source.updates.times[i].max(self.since),
-                source.updates.diffs[i],
-            ));
-        }
-    }
-
-    fn push_stashed(&mut self, val: RowRef<'_>) {
-        if self.parts.updates.push(&mut self.stash) {
-            self.parts.vals.push_ref(val);
-        }
-    }
-
-    fn end_key(&mut self, key: KeyRef<'_>, vals_before: usize) {
-        if self.parts.vals.len() > vals_before {
-            self.parts.keys.push_ref(key);
-            self.parts.val_ends.push(self.parts.vals.len());
-        }
-    }
-
-    /// Copies one key whose updates may cancel out.
-    fn copy_key(&mut self, source: &SortedBatch, key: usize) {
-        let before = self.parts.vals.len();
-        let (start, end) = source.val_ends.bounds(key);
-        for val in start..end {
-            self.stash(source, val);
-            self.push_stashed(source.vals.index(val));
-        }
-        self.end_key(source.keys.index(key), before);
-    }
-
-    /// Merges the values of a key until the fuel is used up.
-    fn merge_key(
-        &mut self,
-        first: &SortedBatch,
-        second: &SortedBatch,
-        within: Within,
-        fuel: isize,
-    ) -> isize {
-        let Within {
-            in_first,
-            in_second,
-            at: [mut a, mut b],
-            end: [a_end, b_end],
-            vals_before,
-        } = within;
-        let mut effort = 1;
-        while a < a_end || b < b_end {
-            if effort > fuel {
-                let at = [a, b];
-                self.within = Some(Within { at, ..within });
-                return effort;
-            }
-            let order = match (a < a_end, b < b_end) {
-                (true, true) => first.vals.prefixed(a).compare(second.vals.prefixed(b)),
-                (true, false) => Ordering::Less,
-                (false, _) => Ordering::Greater,
-            };
-            let val = if order.is_le() {
-                first.vals.index(a)
-            } else {
-                second.vals.index(b)
-            };
-            let (source, at) = if order.is_le() {
-                (first, &mut a)
-            } else {
-                (second, &mut b)
-            };
-            if order.is_ne()
-                && let Some((time, diff)) = source.updates.shared_by(*at..*at + 1)
-            {
-                self.parts.updates.push_single(time.max(self.since), diff);
-                self.parts.vals.push_ref(val);
-                *at += 1;
-                effort += 1;
-                continue;
-            }
-            if order.is_le() {
-                self.stash(first, a);
-                a += 1;
-            }
-            if order.is_ge() {
-                self.stash(second, b);
-                b += 1;
-            }
-            effort += self.stash.len() as isize;
-            self.push_stashed(val);
-        }
-        let key = if in_first {
-            first.keys.index(self.at[0])
-        } else {
-            second.keys.index(self.at[1])
-        };
-        self.end_key(key, vals_before);
-        self.at[0] += usize::from(in_first);
-        self.at[1] += usize::from(in_second);
-        effort
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -684,7 +387,14 @@ mod tests {
     use differential_dataflow::trace::Navigable;
     use differential_dataflow::trace::cursor::cursor_list;
     use repr::Datum;
-    use timely::progress::Antichain;
+
+    /// The result, and the number of pieces.
+    fn merge(batches: &[RowBatch], since: T, piece: usize) -> (RowBatch, usize) {
+        let inputs = Vec::from_iter(batches.iter().map(|batch| &**batch));
+        let mut merger = SortedMerger::new(&inputs, since);
+        let pieces = (0..).take_while(|_| !merger.work(&inputs, piece)).count();
+        (RowBatch::new(merger.done(span(0, None))), pieces)
+    }
 
     /// The updates in the order of their packed rows.
     fn contents(batch: &RowBatch) -> Vec<KeyedUpdate> {
@@ -748,7 +458,7 @@ mod tests {
     fn a_key_with_many_values_is_merged_in_pieces() {
         let row = |n: i64| Row::pack_slice(&[Datum::Int64(n)]);
         let many = |key: i64, from: i64, time: T| -> Vec<KeyedUpdate> {
-            let values = from..from + 3 * VALUES_AT_ONCE as i64;
+            let values = from..from + 3000;
             let mut updates: Vec<KeyedUpdate> = values
                 .map(|n| ((row(key), row(n)), time, WideDiff::ONE))
                 .collect();
@@ -762,18 +472,12 @@ mod tests {
             (many(5, 0, 0), vec![]),
             (vec![], many(5, 0, 4)),
         ] {
-            let (a, b) = (batch_of(&first, 0, 4), batch_of(&second, 4, 8));
-            let mut merger = SortedMerger::across(&a, &b, Antichain::from_elem(0).borrow());
-            let (mut fuel, mut pieces) = (0, 0);
-            while fuel <= 0 {
-                fuel = 100;
-                merger.work(&a, &b, &mut fuel);
-                pieces += 1;
-            }
+            let (merged, pieces) =
+                merge(&[batch_of(&first, 0, 4), batch_of(&second, 4, 8)], 0, 100);
             assert!(pieces > 20, "{pieces} pieces");
             let mut expected = [first, second].concat();
             consolidate_updates(&mut expected);
-            assert!(contents(&merger.done()) == expected);
+            assert!(contents(&merged) == expected);
         }
     }
 
@@ -796,23 +500,17 @@ mod tests {
                     })
                     .collect()
             };
-            let (first, second) = (random(0), random(4));
+            let inputs = Vec::from_iter((0..round % 7).map(|n| random(n % 2 * 4)));
             let since = 3 * (round % 3);
-            let (a, b) = (batch_of(&first, 0, 4), batch_of(&second, 4, 8));
-            let frontier = Antichain::from_elem(since);
-            let mut merger = SortedMerger::across(&a, &b, frontier.borrow());
-            let mut fuel = 0;
-            while fuel <= 0 {
-                fuel = 7;
-                merger.work(&a, &b, &mut fuel);
-            }
-            let mut expected: Vec<KeyedUpdate> = first
+            let batches = Vec::from_iter(inputs.iter().map(|updates| batch_of(updates, 0, 8)));
+            let (merged, _) = merge(&batches, since, 1 + round as usize % 20);
+            let mut expected: Vec<KeyedUpdate> = inputs
                 .into_iter()
-                .chain(second)
+                .flatten()
                 .map(|(row, t, d)| (row, t.max(since), d))
                 .collect();
             consolidate_updates(&mut expected);
-            let merged = merger.done();
+
             assert_eq!(merged.len(), expected.len());
             assert_eq!(contents(&merged), expected, "round {round}");
         }

@@ -5,7 +5,8 @@
 //! whole arrangement. So a batch is merged at once when the newer ones together have become as
 //! large. That keeps the number of batches small and the number of merges per update low. When the
 //! worker is idle, batches are merged earlier, but not if one is much larger than all newer ones
-//! together, or if those retract little: that would free little memory.
+//! together, or if those retract little: that would free little memory. Batches of wide rows count as
+//! larger while the arrangement only grows (see `spine`).
 
 /// The rule's constants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

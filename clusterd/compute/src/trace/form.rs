@@ -1,11 +1,17 @@
 //! A batch of a trace, which is either in memory or on disk.
 
-use super::batch::{BatchBuilder, RowBatch, SortedMerger};
+use super::batch::{BatchBuilder, RowBatch, SortedBatch, SortedMerger};
 use super::stored::StoredBatch;
 use crate::data::types::T;
+use crate::pace;
+use differential_dataflow::lattice::Lattice;
 use differential_dataflow::trace::{Batch, BatchReader, Description, Merger};
 use std::sync::Arc;
+use timely::PartialOrder;
 use timely::progress::frontier::{Antichain, AntichainRef};
+
+/// Freeing the inputs of a smaller merge takes less time than a turn of the worker for it.
+const FREED_AT_ONCE_BYTES: usize = 1 << 20;
 
 #[derive(Clone)]
 pub enum TraceBatch {
@@ -80,7 +86,7 @@ impl BatchReader for TraceBatch {
 }
 
 impl Batch for TraceBatch {
-    type Merger = SortedMerger;
+    type Merger = Merging;
 
     fn empty(lower: Antichain<T>, upper: Antichain<T>) -> Self {
         let description = Description::new(lower, upper, Antichain::from_elem(0));
@@ -88,22 +94,81 @@ impl Batch for TraceBatch {
     }
 }
 
-impl Merger<TraceBatch> for SortedMerger {
-    fn new(first: &TraceBatch, second: &TraceBatch, since: AntichainRef<'_, T>) -> Self {
-        SortedMerger::across(mergeable(first), mergeable(second), since)
+/// A merge of neighbouring batches in memory, the oldest first.
+pub struct Merging {
+    inputs: Vec<TraceBatch>,
+    merger: SortedMerger,
+    description: Description<T>,
+}
+
+impl Merging {
+    pub fn new(inputs: Vec<TraceBatch>, frontier: AntichainRef<'_, T>) -> Merging {
+        assert!(
+            inputs.is_sorted_by(|a, b| PartialOrder::less_equal(a.upper(), b.lower())),
+            "the oldest batch is first"
+        );
+        let since = inputs.iter().fold(frontier.to_owned(), |since, input| {
+            since.join(input.description().since())
+        });
+        // After an empty frontier, times need not be distinguished any more.
+        let merger = SortedMerger::new(
+            &in_memory(&inputs),
+            since.first().copied().unwrap_or(T::MAX),
+        );
+        let (lower, upper) = (inputs[0].lower(), inputs[inputs.len() - 1].upper());
+        Merging {
+            description: Description::new(lower.clone(), upper.clone(), since),
+            merger,
+            inputs,
+        }
     }
 
-    fn work(&mut self, first: &TraceBatch, second: &TraceBatch, fuel: &mut isize) {
-        SortedMerger::work(self, mergeable(first), mergeable(second), fuel);
+    pub fn inputs(&self) -> &[TraceBatch] {
+        &self.inputs
     }
 
-    fn done(self) -> TraceBatch {
-        TraceBatch::Memory(SortedMerger::done(self))
+    /// Of the inputs and of the batch under construction.
+    pub fn heap_bytes(&self) -> usize {
+        self.merger.heap_bytes()
+            + self
+                .inputs
+                .iter()
+                .map(TraceBatch::heap_bytes)
+                .sum::<usize>()
+    }
+
+    /// See [`SortedMerger::work`].
+    pub fn resume_work(&mut self, updates_max: usize) -> bool {
+        self.merger.work(&in_memory(&self.inputs), updates_max)
     }
 }
 
-fn mergeable(batch: &TraceBatch) -> &RowBatch {
-    batch
-        .in_memory()
-        .expect("a worker merges only batches in memory")
+impl Merger<TraceBatch> for Merging {
+    fn new(first: &TraceBatch, second: &TraceBatch, since: AntichainRef<'_, T>) -> Self {
+        Merging::new(vec![first.clone(), second.clone()], since)
+    }
+
+    fn work(&mut self, _: &TraceBatch, _: &TraceBatch, fuel: &mut isize) {
+        if !self.resume_work((*fuel).max(0).unsigned_abs()) {
+            *fuel = 0;
+        }
+    }
+
+    fn done(self) -> TraceBatch {
+        if self.heap_bytes() > FREED_AT_ONCE_BYTES {
+            pace::discard(self.inputs);
+        }
+        TraceBatch::Memory(RowBatch::new(self.merger.done(self.description)))
+    }
+}
+
+fn in_memory(batches: &[TraceBatch]) -> Vec<&SortedBatch> {
+    batches
+        .iter()
+        .map(|batch| {
+            &**batch
+                .in_memory()
+                .expect("a worker merges only batches in memory")
+        })
+        .collect()
 }

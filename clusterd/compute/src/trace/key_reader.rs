@@ -182,6 +182,18 @@ impl KeyReader {
     #[inline]
     fn take_value(&mut self) -> (RowRef<'_>, &[(T, WideDiff)]) {
         let chunk = &self.chunk;
+        if let [OpenKey { batch, values, .. }] = &mut self.open[..] {
+            let (batch, at) = (&chunk[*batch], values.start);
+            values.start += 1;
+            if values.start == values.end {
+                self.open.clear();
+            }
+            self.updates.clear();
+            for update in batch.updates_of(at) {
+                self.updates.push(update);
+            }
+            return (batch.vals.index(at), &self.updates);
+        }
         let head = |open: &OpenKey| chunk[open.batch].vals.prefixed(open.values.start);
         let least = self
             .open

@@ -5,7 +5,8 @@
 //! pieces.
 //!
 //! Neighbouring batches are merged until each is much larger than all newer ones together: see
-//! [`Exertion`]. Merges of the newest batches come first, because they are small and an old large
+//! [`Exertion`]. If one merge would make the next one due, both are done in one pass.
+//! Merges of the newest batches come first, because they are small and an old large
 //! merge can wait. Batches that end after the physical compaction frontier are not merged, because
 //! readers may still need to distinguish them.
 //!
@@ -16,10 +17,10 @@ mod disk;
 use crate::data::types::T;
 use crate::pace;
 use crate::trace::TraceBatch;
-use crate::trace::batch::{SortedMerger, at_once};
 use crate::trace::budget::{Account, Usage};
 use crate::trace::exert::{Exertion, Urgency};
 use crate::trace::footprint::Footprint;
+use crate::trace::form::Merging;
 use crate::trace::resources::Resources;
 use differential_dataflow::logging::Logger;
 use differential_dataflow::trace::{Batch, BatchReader, ExertionLogic, Merger, Trace, TraceReader};
@@ -33,6 +34,12 @@ use timely::scheduling::Activator;
 
 /// A merge that can wait needs at least this fraction of retractions among the newer updates.
 const RETRACTED_PART: usize = 16;
+
+/// The further layers that a merge takes on each side. Readers search them all until it ends.
+const NEIGHBOURS_MAX: usize = 8;
+/// See [`Layer::weight`].
+const TIERED_UPDATES_MIN: usize = 1 << 10;
+const WIDE_ROW_BYTES: usize = 96;
 
 pub struct RowSpine {
     disk: DiskLayers,
@@ -54,13 +61,6 @@ enum Layer {
     Merging(Box<Merging>),
 }
 
-/// Two neighbouring batches that are being merged.
-struct Merging {
-    older: TraceBatch,
-    newer: TraceBatch,
-    merger: SortedMerger,
-}
-
 /// A merge to start or to continue.
 #[derive(Clone, Copy)]
 struct Job {
@@ -74,16 +74,29 @@ impl Layer {
     fn len(&self) -> usize {
         match self {
             Layer::Whole(batch) => batch.len(),
-            Layer::Merging(merging) => merging.older.len() + merging.newer.len(),
+            Layer::Merging(merging) => merging.inputs().iter().map(TraceBatch::len).sum(),
         }
     }
 
-    fn batches(&self) -> impl Iterator<Item = &TraceBatch> {
-        let (first, second) = match self {
-            Layer::Whole(batch) => (batch, None),
-            Layer::Merging(merging) => (&merging.older, Some(&merging.newer)),
-        };
-        std::iter::once(first).chain(second)
+    fn batches(&self) -> std::slice::Iter<'_, TraceBatch> {
+        match self {
+            Layer::Whole(batch) => std::slice::from_ref(batch).iter(),
+            Layer::Merging(merging) => merging.inputs().iter(),
+        }
+    }
+
+    /// The newer updates that make a merge due. If they only add rows, it saves searches but no memory.
+    /// Wide rows cost more to copy than to search, so four such batches of a similar size may pile up.
+    fn weight(&self, only_adds: bool) -> usize {
+        let updates = self.len();
+        if only_adds
+            && updates >= TIERED_UPDATES_MIN
+            && self.heap_bytes() >= updates * WIDE_ROW_BYTES
+        {
+            updates * 5 / 2
+        } else {
+            updates
+        }
     }
 
     fn retractions(&self) -> usize {
@@ -94,11 +107,7 @@ impl Layer {
     fn heap_bytes(&self) -> usize {
         match self {
             Layer::Whole(batch) => batch.heap_bytes(),
-            Layer::Merging(merging) => {
-                merging.older.heap_bytes()
-                    + merging.newer.heap_bytes()
-                    + merging.merger.heap_bytes()
-            }
+            Layer::Merging(merging) => merging.heap_bytes(),
         }
     }
 
@@ -107,10 +116,10 @@ impl Layer {
     }
 
     fn upper(&self) -> &Antichain<T> {
-        match self {
-            Layer::Whole(batch) => batch.upper(),
-            Layer::Merging(merging) => merging.newer.upper(),
-        }
+        self.batches()
+            .next_back()
+            .expect("a layer has a batch")
+            .upper()
     }
 }
 
@@ -199,10 +208,12 @@ impl RowSpine {
                 continue;
             }
             older -= 1;
-            let urgency = match self.exertion.urgency(older, layer.len(), newer_updates) {
-                Urgency::WhenIdle if newer_retractions * RETRACTED_PART < newer_updates => {
-                    Urgency::Never
-                }
+            let only_adds = newer_retractions * RETRACTED_PART < newer_updates;
+            let urgency = match self
+                .exertion
+                .urgency(older, layer.weight(only_adds), newer_updates)
+            {
+                Urgency::WhenIdle if only_adds => Urgency::Never,
                 urgency => urgency,
             };
             let is_whole = matches!(layer, Layer::Whole(_));
@@ -246,53 +257,51 @@ impl RowSpine {
         let Some(Job { layer, with, .. }) = self.next_job() else {
             return;
         };
-        if let Some(newer) = with {
-            self.begin_merge(layer, newer);
-        }
+        let layer = with.map_or(layer, |newer| self.begin_merge(layer, newer));
         let Layer::Merging(merging) = &mut self.layers[layer] else {
             unreachable!("a merge is under way here")
         };
-        let Merging {
-            older,
-            newer,
-            merger,
-        } = &mut **merging;
-        let bytes = older.heap_bytes() + newer.heap_bytes();
-        let at_once = 2 * at_once(older.len() + newer.len(), bytes);
-        let mut fuel = updates.min(at_once) as isize;
-        Merger::work(merger, older, newer, &mut fuel);
-        if fuel > 0 {
+        if merging.resume_work(updates) {
             self.end_merge(layer);
         }
     }
 
-    fn begin_merge(&mut self, older: usize, newer: usize) {
-        let (Layer::Whole(first), Layer::Whole(second)) =
-            (&self.layers[older], &self.layers[newer])
-        else {
-            unreachable!("only whole ones are merged")
-        };
-        let merging = Merging {
-            older: first.clone(),
-            newer: second.clone(),
-            merger: SortedMerger::new(first, second, self.logical.borrow()),
-        };
-        // Only empty batches lie between the two.
-        let merging = Layer::Merging(Box::new(merging));
-        self.layers.splice(older..=newer, [merging]);
+    /// The merge also takes the newer neighbours, and the older ones that would be due right after it.
+    /// Returns its layer.
+    fn begin_merge(&mut self, mut oldest: usize, second: usize) -> usize {
+        let newer =
+            (second..self.settled()).take_while(|at| matches!(self.layers[*at], Layer::Whole(_)));
+        let newest = newer
+            .filter(|at| !self.layers[*at].is_empty())
+            .take(1 + NEIGHBOURS_MAX)
+            .last()
+            .unwrap_or(second);
+        let mut updates: usize = self.layers[oldest..=newest].iter().map(Layer::len).sum();
+        let older = self.layers[..oldest]
+            .iter()
+            .enumerate()
+            .rev()
+            .filter(|(_, layer)| !layer.is_empty());
+        for (at, layer) in older.take(NEIGHBOURS_MAX) {
+            if layer.weight(true) > updates || matches!(layer, Layer::Merging(_)) {
+                break;
+            }
+            (oldest, updates) = (at, updates + layer.len());
+        }
+        let inputs = self.layers[oldest..=newest]
+            .iter()
+            .flat_map(Layer::batches)
+            .filter(|batch| !batch.is_empty())
+            .cloned()
+            .collect();
+        let merging = Layer::Merging(Box::new(Merging::new(inputs, self.logical.borrow())));
+        self.layers.splice(oldest..=newest, [merging]);
+        oldest
     }
 
     fn end_merge(&mut self, at: usize) {
-        let layer = self.layers.remove(at);
-        if let Layer::Merging(merging) = layer {
-            let Merging {
-                older,
-                newer,
-                merger,
-            } = *merging;
-            pace::discard([older, newer]);
-            let batch = TraceBatch::Memory(merger.done());
-            self.layers.insert(at, Layer::Whole(batch));
+        if let Layer::Merging(merging) = self.layers.remove(at) {
+            self.layers.insert(at, Layer::Whole(merging.done()));
         }
         self.join_empty();
     }

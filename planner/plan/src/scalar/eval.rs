@@ -151,6 +151,17 @@ fn call<'a, C: Columns<'a> + ?Sized>(
             }
             run(&func, f, ctx, ty, &values, arena)
         }
+        [x, y, z] => {
+            let values = [
+                argument(x, ctx, columns, arena)?,
+                argument(y, ctx, columns, arena)?,
+                argument(z, ctx, columns, arena)?,
+            ];
+            if strict && values.iter().any(|v| v.is_null()) {
+                return Ok(Datum::Null);
+            }
+            run(&func, f, ctx, ty, &values, arena)
+        }
         _ => {
             let mut values: SmallVec<[Datum<'a>; 4]> = SmallVec::with_capacity(args.len());
             for arg in args {

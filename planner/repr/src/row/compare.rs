@@ -19,11 +19,14 @@ impl RowRef<'_> {
     pub fn cmp_first_column(self, other: RowRef<'_>) -> Ordering {
         let (left_tag, left) = (self.bytes[0], &self.bytes[1..]);
         let (right_tag, right) = (other.bytes[0], &other.bytes[1..]);
+        if left_tag == right_tag && matches!(left_tag, tag::TIMESTAMP | tag::TIMESTAMPTZ) {
+            return load(left, 8).cmp(&load(right, 8));
+        }
         let lengths = |base: u8| (usize::from(left_tag - base), usize::from(right_tag - base));
         let (left_length, right_length) = match (left_tag, right_tag) {
             (tag::INT64..=tag::INT64_END, tag::INT64..=tag::INT64_END) => lengths(tag::INT64),
             (tag::INT32..=tag::INT32_END, tag::INT32..=tag::INT32_END) => lengths(tag::INT32),
-            (tag::TIMESTAMP, tag::TIMESTAMP) | (tag::TIMESTAMPTZ, tag::TIMESTAMPTZ) => (8, 8),
+
             (tag::DATE, tag::DATE) => (4, 4),
             (tag::STRING.., tag::STRING..) => {
                 let (left_length, right_length) = lengths(tag::STRING);

@@ -1,5 +1,6 @@
 //! Packing datums into bytes.
 
+use crate::short_bytes::append;
 use std::borrow::Borrow;
 
 use compact_bytes::CompactBytes;
@@ -71,6 +72,20 @@ impl RowPacker {
         }
     }
 
+    /// As [`RowPacker::push`], for hot loops. It is inlined for the most frequent types, so only
+    /// their branch remains where the type is known.
+    #[inline(always)]
+    pub fn push_inline(&mut self, datum: Datum<'_>) {
+        match datum {
+            Datum::Null => self.buffer.push(tag::NULL),
+            Datum::Int32(v) => self.push_int(tag::INT32, i64::from(v)),
+            Datum::Int64(v) => self.push_int(tag::INT64, v),
+            Datum::Bytes(v) => self.push_by_length(tag::BYTES, tag::BYTES_LONG, v),
+            Datum::String(v) => self.push_str(v),
+            other => self.push(other),
+        }
+    }
+
     /// Appends datums.
     #[inline]
     pub fn extend<'a, D: Borrow<Datum<'a>>>(&mut self, datums: impl IntoIterator<Item = D>) {
@@ -82,7 +97,7 @@ impl RowPacker {
     /// Appends the datums of a row without decoding them.
     #[inline]
     pub fn extend_row(&mut self, row: RowRef<'_>) {
-        self.buffer.extend_from_slice(row.as_bytes());
+        append(&mut self.buffer, row.as_bytes());
     }
 
     /// Appends already packed datums, as [`super::DatumIter::take_packed`] hands them out, without
@@ -185,22 +200,21 @@ impl RowPacker {
         self.buffer.clear();
     }
 
-    #[inline]
+    #[inline(always)]
     fn push_fixed<const N: usize>(&mut self, tag: u8, body: [u8; N]) {
-        self.buffer.reserve(1 + N);
         self.buffer.push(tag);
-        self.buffer.extend_from_slice(&body);
+        append(&mut self.buffer, &body);
     }
 
     /// Pushes the tag and the `length` low bytes of `body`. Writing all and cutting back is faster
     /// than a copy of variable length.
-    #[inline]
+    #[inline(always)]
     fn push_cut<const N: usize>(&mut self, tag: u8, body: [u8; N], length: usize) {
         self.push_fixed(tag, body);
         self.buffer.truncate(self.buffer.len() - (N - length));
     }
 
-    #[inline]
+    #[inline(always)]
     fn push_int(&mut self, tag: u8, v: i64) {
         let length = int_bytes(v);
         self.push_cut(tag + length as u8, v.to_le_bytes(), length);
@@ -228,7 +242,6 @@ impl RowPacker {
         let length = wide_int_bytes(mantissa);
         match u8::try_from(v.scale()) {
             Ok(scale) => {
-                self.buffer.reserve(18);
                 self.buffer.push(tag::NUMERIC + length as u8);
                 self.push_cut(scale, mantissa.to_le_bytes(), length);
             }
@@ -242,20 +255,19 @@ impl RowPacker {
     #[inline]
     fn push_str(&mut self, v: &str) {
         if v.len() <= tag::STRING_SHORT_MAX {
-            self.buffer.reserve(1 + v.len());
             self.buffer.push(tag::STRING + v.len() as u8);
-            self.buffer.extend_from_slice(v.as_bytes());
+            append(&mut self.buffer, v.as_bytes());
         } else {
             self.push_sized(tag::STRING_LONG, v.as_bytes());
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn push_by_length(&mut self, short: u8, long: u8, v: &[u8]) {
         match u8::try_from(v.len()) {
             Ok(length) => {
                 self.push_fixed(short, [length]);
-                self.buffer.extend_from_slice(v);
+                append(&mut self.buffer, v);
             }
             Err(_) => self.push_sized(long, v),
         }

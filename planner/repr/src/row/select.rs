@@ -5,54 +5,68 @@ use super::{RowRef, tag};
 use crate::datum::Datum;
 use crate::numeric::Numeric;
 use crate::time::{Date, PgTimestamp};
-
-/// How a column is used.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ColumnUse {
-    /// The column's value is needed.
-    pub decode: bool,
-    /// The column's packed bytes are needed.
-    pub copy: bool,
-}
+use std::ops::Range;
 
 /// The columns to read from each row.
 #[derive(Clone, Debug)]
-pub struct Selection(Vec<ColumnUse>);
+pub struct Selection {
+    /// Whether a column's value is needed, for the columns that have to be scanned.
+    is_decoded: Vec<bool>,
+    /// Adjacent columns whose packed bytes are needed.
+    copied: Vec<Range<usize>>,
+    /// The offsets of the current row's columns, as far as it is scanned. The last is its length.
+    offsets: Vec<usize>,
+}
 
 impl Selection {
-    /// From the use of each column, in order.
-    pub fn new(uses: impl IntoIterator<Item = ColumnUse>) -> Selection {
-        let mut uses: Vec<ColumnUse> = uses.into_iter().collect();
-        while uses.pop_if(|last| *last == ColumnUse::default()).is_some() {}
-        Selection(uses)
+    /// For rows of exactly `arity` columns. Those that are copied up to the end are not scanned.
+    pub fn new(arity: usize, decoded: &[usize], copied: Vec<Range<usize>>) -> Selection {
+        let bounds = copied
+            .iter()
+            .flat_map(|run| [run.start, run.end])
+            .filter(|bound| *bound < arity);
+        let scanned = bounds.chain(decoded.iter().map(|column| column + 1)).max();
+        let mut is_decoded = vec![false; scanned.unwrap_or(0)];
+        decoded.iter().for_each(|column| is_decoded[*column] = true);
+        Selection {
+            is_decoded,
+            copied,
+            offsets: vec![0; arity + 1],
+        }
     }
 
     /// Writes the values and the packed bytes that are needed, in order, to the next places. It
     /// writes a place for every one of them, or panics: callers may rely on that for safety.
     ///
     /// # Panics
-    /// If the row lacks one of the columns, or if there are too few places.
+    /// If the row lacks a column that is scanned, or if there are too few places.
     #[inline(always)]
     pub fn read<'a>(
-        &self,
+        &mut self,
         row: RowRef<'a>,
         values: &mut std::slice::IterMut<'_, Datum<'a>>,
         packed: &mut std::slice::IterMut<'_, RowRef<'a>>,
     ) {
-        let mut rest = row.bytes;
-        for column in &self.0 {
-            let width = match tag::WIDTH[usize::from(rest[0])] {
+        let arity = self.offsets.len() - 1;
+        self.offsets[arity] = row.bytes.len();
+        let mut offset = 0;
+        for (is_decoded, end) in self.is_decoded.iter().zip(&mut self.offsets[1..]) {
+            let (tag, rest) = (row.bytes[offset], &row.bytes[offset..]);
+            offset += match tag::WIDTH[usize::from(tag)] {
                 0 => variable_width(rest),
                 width => usize::from(width),
             };
-            let (bytes, after) = rest.split_at(width);
-            if column.copy {
-                *packed.next().expect("a place for each column") = RowRef { bytes };
-            }
-            if column.decode {
+            *end = offset;
+            if *is_decoded {
                 decode(rest, values.next().expect("a place for each column"));
             }
-            rest = after;
+        }
+        for run in &self.copied {
+            let copy = RowRef {
+                bytes: &row.bytes[self.offsets[run.start]..self.offsets[run.end]],
+            };
+            debug_assert_eq!(copy.arity(), run.len());
+            *packed.next().expect("a place for each run") = copy;
         }
     }
 }
@@ -105,15 +119,16 @@ mod tests {
                 numeric(i128::from(n) << 8, 0),
             ]);
         }
-        let using = |decode, copy| ColumnUse { decode, copy };
-        let selection =
-            Selection::new([using(true, false), using(false, false), using(true, true)]);
+        let mut selection = Selection::new(5, &[0, 2], vec![2..3, 0..2, 3..5]);
         for datum in datums {
-            let (row, alone) = (Row::pack([datum; 3]), Row::pack([datum]));
-            let (mut values, mut packed) = ([Datum::TRUE; 2], [RowRef::default()]);
+            let row = Row::pack([datum; 5]);
+            let (mut values, mut packed) = ([Datum::TRUE; 2], [RowRef::default(); 3]);
             selection.read(row.as_ref(), &mut values.iter_mut(), &mut packed.iter_mut());
             assert_eq!(Row::pack(values), Row::pack([datum; 2]));
-            assert_eq!(packed, [alone.as_ref()]);
+            assert_eq!(
+                packed.map(RowRef::to_row),
+                [1, 2, 2].map(|count| Row::pack(vec![datum; count]))
+            );
         }
     }
 }

@@ -1,11 +1,12 @@
 //! Checking bytes that came from outside before they are trusted as a row.
 
-use super::iter::sign_extended;
+use super::iter::{load, sign_extended};
 use super::pack::{int_bytes, wide_int_bytes};
 use super::tag;
 use crate::array::ARRAY_DIMS_MAX;
 use crate::error::ReprError;
 use crate::numeric::{Numeric, SCALE_MAX, check_packed};
+use crate::short_bytes::as_text;
 use crate::time::{Time, TimeTz};
 
 /// Records may nest; deeper than this is not a row of ours.
@@ -160,10 +161,7 @@ fn variable_width(bytes: &[u8], offset: usize) -> Result<usize, ReprError> {
 }
 
 fn check_utf8(body: &[u8]) -> Result<(), &'static str> {
-    match std::str::from_utf8(body) {
-        Ok(_) => Ok(()),
-        Err(_) => Err("string is not UTF-8"),
-    }
+    as_text(body).map(|_| ()).ok_or("string is not UTF-8")
 }
 
 fn check_time(datum: &[u8]) -> Result<(), &'static str> {
@@ -191,7 +189,7 @@ fn check_long(body: &[u8], short_max: usize) -> Result<(), &'static str> {
 }
 
 fn check_minimal(body: &[u8]) -> Result<(), &'static str> {
-    if int_bytes(sign_extended(body) as i64) == body.len() {
+    if int_bytes(load(body, body.len())) == body.len() {
         Ok(())
     } else {
         Err("integer is not in its shortest form")

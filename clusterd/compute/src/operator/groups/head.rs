@@ -14,6 +14,7 @@
 //! ```
 
 use crate::data::packed::Entry;
+use crate::data::rows::PrefixedBytes;
 use crate::data::types::WideDiff;
 use crate::operator::sorted_rows::SortedRows;
 use repr::{Row, RowRef};
@@ -51,11 +52,11 @@ impl Head {
 
     #[inline]
     pub fn add(&mut self, row: RowRef<'_>, diff: WideDiff) {
-        if self
-            .bound
-            .as_ref()
-            .is_some_and(|bound| row >= bound.as_ref())
-        {
+        if self.bound.as_ref().is_some_and(|bound| {
+            PrefixedBytes::new(row.as_bytes())
+                .compare(PrefixedBytes::new(bound.as_bytes()))
+                .is_ge()
+        }) {
             return;
         }
         self.rows.add(row, diff, &|other| other.cmp(&row));

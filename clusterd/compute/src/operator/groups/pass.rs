@@ -274,7 +274,7 @@ impl<L: GroupLogic> Pass<L> {
                     logic.emit_part(columns, state, *time, out, steps)
                 } else {
                     !*is_changed
-                        || logic.settle(state)
+                        || logic.settle(columns, state)
                         || logic.emit_part(columns, state, *time, &mut self.discarded, steps)
                 };
                 if is_settled {

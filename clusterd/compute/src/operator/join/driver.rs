@@ -131,8 +131,12 @@ impl Input {
         if let Some(trace) = &mut self.trace {
             // Empty batches are not sent.
             trace.advance_upper(&mut self.taken);
-            trace.set_logical_compaction(other_frontier);
-            trace.set_physical_compaction(self.taken.borrow());
+            if trace.get_logical_compaction() != other_frontier {
+                trace.set_logical_compaction(other_frontier);
+            }
+            if trace.get_physical_compaction() != self.taken.borrow() {
+                trace.set_physical_compaction(self.taken.borrow());
+            }
         }
     }
 }

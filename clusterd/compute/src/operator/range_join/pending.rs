@@ -1,5 +1,5 @@
-//! The changes of one key at one time. They are taken out consolidated, and those with the same
-//! payload one after another.
+//! The changes of one key at one time. If there are deletions, the changes are taken out
+//! consolidated, and those with the same payload one after another.
 
 use super::tree::{Item, Tally};
 use crate::data::types::WideDiff;
@@ -28,9 +28,6 @@ impl Pending {
         tally.count(&new.1, 1);
         if self.listed.len() == LISTED_MAX {
             return self.add_to_map(new, diff, tally);
-        }
-        if self.listed.len() == self.listed.capacity() {
-            self.listed.reserve_exact(1 + self.listed.len() / 2);
         }
         self.listed.push((new, diff));
     }
@@ -67,6 +64,10 @@ impl Pending {
         // The side with fewer changes is taken first: it need not search those of the other.
         let right: usize = self.listed.iter().map(|((side, _), _)| side).sum();
         let first = usize::from(2 * right <= self.listed.len());
+        if self.listed.iter().all(|(_, diff)| diff.is_present()) {
+            // Insertions neither cancel nor move a row.
+            return self.listed.sort_by_key(|((side, _), _)| *side == first);
+        }
         (self.listed).sort_unstable_by(|((a_side, a), _), ((b_side, b), _)| {
             (*a_side == first, a).cmp(&(*b_side == first, b))
         });

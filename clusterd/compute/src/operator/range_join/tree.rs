@@ -299,7 +299,7 @@ impl Drop for Tree {
 /// Room for one more. Most lists stay short, so they have little spare capacity.
 fn make_room(list: &mut Vec<Entry>) {
     if list.len() == list.capacity() {
-        list.reserve_exact(1 + list.len() / 3);
+        list.reserve_exact(1 + list.len().min(8).max(list.len() / 3));
     }
 }
 

@@ -92,17 +92,17 @@ impl Keyer for DistinctKeys {
             key.clear();
             member.clear();
             row.pack(0..self.key_arity, key);
-            key.push(Datum::Int32(number));
+            key.push_inline(Datum::Int32(number));
             if sort_key::is_decodable(*value) {
-                key.push(*value);
-                member.push(Datum::Null);
+                key.push_inline(*value);
+                member.push_inline(Datum::Null);
             } else {
                 self.sorted.clear();
                 sort_key::push(*value, &mut self.sorted);
                 key.push(Datum::Bytes(&self.sorted));
                 member.push(*value);
             }
-            member.push(Datum::Int32(bits));
+            member.push_inline(Datum::Int32(bits));
             self.recent
                 .push((key.as_row_ref(), member.as_row_ref()), time, diff, out);
             bytes += key.byte_len() + member.byte_len();
@@ -173,7 +173,7 @@ impl DistinctValues {
     fn output_row(&mut self, key: &Row, member: RowRef<'_>, bits: i32) -> Row {
         let mut key = key.iter();
         self.packer.extend_row(key.take_packed(self.key_arity + 1));
-        self.packer.push(Datum::Int32(bits));
+        self.packer.push_inline(Datum::Int32(bits));
         self.packer.extend_row(if member.starts_with_null() {
             key.remainder()
         } else {
@@ -200,7 +200,7 @@ impl GroupLogic for DistinctValues {
         }
     }
 
-    fn settle(&mut self, state: &mut EqualValues) -> bool {
+    fn settle(&mut self, _key: &Row, state: &mut EqualValues) -> bool {
         state.output = state.representatives();
         true
     }

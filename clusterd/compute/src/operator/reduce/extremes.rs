@@ -246,7 +246,7 @@ impl GroupLogic for Extremes {
         1
     }
 
-    fn settle(&mut self, state: &mut Group) -> bool {
+    fn settle(&mut self, _key: &Row, state: &mut Group) -> bool {
         state.last_output = self.result(state);
         true
     }

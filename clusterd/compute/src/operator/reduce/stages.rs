@@ -75,7 +75,7 @@ impl<'a> Stages<'a> {
         }
         let mfp = compose(input, &[&self.plan.group_key[..], &self.arguments].concat());
         Keying::new(
-            RowMfp::with_values(&mfp, &[input.input_arity], keys),
+            RowMfp::with_values(&mfp, keys..mfp.projection.len()),
             keyers,
         )
     }
@@ -137,7 +137,7 @@ impl<'a> Stages<'a> {
                 distinct_values(values, keys, footprint, &name),
                 keys + VALUE_COLUMNS,
             );
-            let columns = RowMfp::with_values(&Mfp::identity(arity), &[arity], keys);
+            let columns = RowMfp::with_values(&Mfp::identity(arity), keys..arity);
             // Columns have no errors.
             let (mut keyed, _) = key_rows(
                 values,

@@ -64,10 +64,27 @@ impl Program {
         self.slots
     }
 
+    pub fn can_fail(&self) -> bool {
+        !self
+            .steps
+            .iter()
+            .all(|step| matches!(step, Step::Compare(_) | Step::Choose { .. }))
+    }
+
     /// Adds the steps that compute the expression; returns the slot of its value.
     pub fn map(&mut self, mut expr: ScalarExpr) -> usize {
         if let ScalarExpr::Column(slot) = expr {
             return slot;
+        }
+        if let ScalarExpr::Call { func, args, .. } = &mut expr {
+            // If the argument fails, so does the program, and the interpreter catches the error.
+            match (func.name(), &mut args[..]) {
+                ("or_null", [value]) => return self.replace_by_slot(value),
+                ("error_of", [value]) => {
+                    self.replace_by_slot(value);
+                }
+                _ => {}
+            }
         }
         let step = self.direct_step(&mut expr).unwrap_or(Step::Map(expr));
         self.push(step);

@@ -1,6 +1,7 @@
 //! A compiled MFP agrees with the interpreter.
 
 use super::*;
+use crate::random::Random;
 use plan::Func;
 use repr::{Date, Decimal, Numeric, SqlType};
 
@@ -25,12 +26,17 @@ fn assert_agrees(expressions: Vec<ScalarExpr>, filter: Option<ScalarExpr>, value
         for y in values {
             let expected = mfp.eval_temporal(&EvalCtx::default(), &[*x, *y]);
             let expected = expected.map(|found| found.map(|(row, _)| row));
+            assert!(expected.is_ok() || compiled.can_fail(), "{mfp:?}");
             let rows = [x, y].map(|datum| Row::pack_slice(&[*datum]));
             let parts = [rows[0].as_ref(), rows[1].as_ref()];
             let packed = compiled.evaluate(&parts, 0);
             let packed = packed.map(|found| found.map(|(row, _)| row));
             assert_eq!(packed, expected, "{mfp:?} of {x:?} and {y:?}");
-            let viewed = compiled.view(&parts, |v| Row::pack((0..v.arity()).map(|c| v.datum(c))));
+            let viewed = compiled.view(&parts, |view| {
+                let mut packer = repr::RowPacker::new();
+                view.pack(0..view.arity(), &mut packer);
+                packer.finish_row()
+            });
             assert_eq!(viewed, expected, "{mfp:?} of {x:?} and {y:?}");
         }
     }
@@ -147,4 +153,109 @@ fn operands_are_read_without_the_reference() {
     let row = |n| Row::pack_slice(&[Datum::Int32(n)]);
     let (found, _) = compiled.evaluate(&[row(3).as_ref()], 0).unwrap().unwrap();
     assert_eq!(found, row(9));
+}
+
+/// Runs of copied columns, around a value for which the interpreter is asked if the divisor is zero.
+#[test]
+fn random_projections_agree_with_the_interpreter() {
+    let call = |name, args| call(name, args, &SqlType::Int64);
+    let quotient = call(
+        "or_null",
+        vec![call("int8div", [0, 1].map(ScalarExpr::Column).into())],
+    );
+    let mut random = Random(1);
+    for round in 0..2000 {
+        let mut column = 0;
+        let projection = Vec::from_iter((0..random.below(9)).map(|_| {
+            column = (column + [1, random.below(6)][random.below(2)]) % 6;
+            column
+        }));
+        let mfp = Mfp::identity(5)
+            .map([quotient.clone()])
+            .project(projection.clone());
+        let datums = [
+            Datum::Int64(700),
+            Datum::Int64(round % 2),
+            Datum::Null,
+            Datum::String("text"),
+            Datum::TRUE,
+        ];
+        let (expected, _) = mfp
+            .eval_temporal(&EvalCtx::default(), &datums)
+            .unwrap()
+            .unwrap();
+
+        let (left, right) = datums.split_at(random.below(6));
+        let parts = [Row::pack(left), Row::pack(right)];
+        let found = RowMfp::new(&mfp, &[left.len(), right.len()])
+            .evaluate(&parts.each_ref().map(Row::as_ref), 0);
+        assert_eq!(found.unwrap().unwrap().0, expected, "{projection:?}");
+
+        let end = random.below(projection.len() + 1);
+        let start = random.below(end + 1);
+        let viewed =
+            RowMfp::with_values(&mfp, start..end).view(&[Row::pack(datums).as_ref()], |view| {
+                let mut packer = repr::RowPacker::new();
+                view.pack(0..start, &mut packer);
+                packer.extend((start..end).map(|column| view.value(column)));
+                view.pack(end..view.arity(), &mut packer);
+                packer.finish_row()
+            });
+        assert_eq!(
+            viewed.unwrap(),
+            Some(expected),
+            "{projection:?} with values {start}..{end}"
+        );
+    }
+}
+
+fn random_number(random: &mut Random, columns: usize, depth: usize) -> ScalarExpr {
+    let ty = &SqlType::Int64;
+    if depth == 0 || random.below(4) == 0 {
+        return match random.below(3) {
+            0 => literal(Datum::Int64(INTEGERS[random.below(INTEGERS.len())]), ty),
+            _ => ScalarExpr::Column(random.below(columns)),
+        };
+    }
+    let [x, y] = [(); 2].map(|()| random_number(random, columns, depth - 1));
+    match random.below(9) {
+        0 => ScalarExpr::If {
+            cond: Box::new(random_condition(random, columns, depth - 1)),
+            then: Box::new(x),
+            els: Box::new(y),
+        },
+        1 => call("or_null", vec![x], ty),
+        2 => call(
+            "unless_failed",
+            vec![call("error_of", vec![x], &SqlType::Bytea), y],
+            ty,
+        ),
+        n => call(
+            [
+                "int8pl", "int8mi", "int8mul", "int8div", "int8mod", "coalesce",
+            ][n - 3],
+            vec![x, y],
+            ty,
+        ),
+    }
+}
+
+fn random_condition(random: &mut Random, columns: usize, depth: usize) -> ScalarExpr {
+    let name = ["lt", "ge", "eq", "ne", "and", "or"][random.below(if depth == 0 { 4 } else { 6 })];
+    let operands = [(); 2].map(|()| match name {
+        "and" | "or" => random_condition(random, columns, depth - 1),
+        _ => random_number(random, columns, depth),
+    });
+    call(name, operands.into(), &SqlType::Bool)
+}
+
+#[test]
+fn random_expressions_fail_for_the_same_rows() {
+    let values = [&INTEGERS.map(Datum::Int64)[..], &[Datum::Null]].concat();
+    let random = &mut Random(2);
+    for round in 0..1000 {
+        let expressions = [2, 3].map(|columns| random_number(random, columns, round % 4));
+        let filter = (round % 3 > 0).then(|| random_condition(random, 2, round % 4));
+        assert_agrees(expressions.into(), filter, &values);
+    }
 }

@@ -16,7 +16,8 @@ use crate::data::rows::Item;
 use crate::data::types::{T, WideDiff};
 use differential_dataflow::trace::Description;
 use differential_dataflow::trace::implementations::BatchContainer;
-use repr::RowRef;
+use repr::short_bytes::append;
+use repr::{RowPacker, RowRef};
 use smallvec::{SmallVec, smallvec};
 
 const DIGIT_BYTES: usize = 14;
@@ -24,7 +25,19 @@ const INDEX_BITS: u32 = u16::BITS;
 /// A buffer is full with this many updates or bytes: few enough to sort in one step.
 const UPDATES_MAX: usize = 1 << 15;
 const BYTES_MAX: usize = 1 << 19;
+/// Shorter keys are quicker to encode again, and longer ones seldom repeat.
+const REPEATED_KEY_BYTES: std::ops::Range<usize> = 10..33;
 const _: () = assert!(UPDATES_MAX <= 1 << INDEX_BITS, "indexes fit their bits");
+
+/// The bits of a digit, by the number of its bytes. Shifts of 128 bits by a variable are slow.
+const DIGIT_MASKS: [u128; DIGIT_BYTES + 1] = {
+    let (mut masks, mut bytes) = ([0; DIGIT_BYTES + 1], 0);
+    while bytes <= DIGIT_BYTES {
+        masks[bytes] = !(u128::MAX >> (8 * bytes));
+        bytes += 1;
+    }
+    masks
+};
 
 /// Updates in the order of their arrival.
 #[derive(Default)]
@@ -35,6 +48,8 @@ pub struct UpdateBuffer {
     /// Times and differences; most updates share theirs with many others.
     changes: Vec<(T, WideDiff)>,
     key_bytes: usize,
+    /// The columns of the last key, if they are short. Neighbouring updates often have the same.
+    last_key: RowPacker,
 }
 
 /// An update, as offsets in the bytes and an index in the changes.
@@ -60,8 +75,9 @@ impl UpdateBuffer {
             return;
         }
         let start = self.bytes.len();
-        let key_bytes = KeyRef::encode(key, &mut self.bytes).as_bytes().len();
-        self.bytes.extend_from_slice(val.as_bytes());
+        self.push_key(key);
+        let key_bytes = self.bytes.len() - start;
+        append(&mut self.bytes, val.as_bytes());
         self.key_bytes += key_bytes;
         // Deletions and insertions alternate.
         let count = self.changes.len();
@@ -76,6 +92,35 @@ impl UpdateBuffer {
             end: u32::try_from(self.bytes.len()).expect("a row is far smaller than 4 GiB"),
             change: change as u32,
         });
+    }
+
+    #[inline]
+    fn push_key(&mut self, key: RowRef<'_>) {
+        let is_kept = REPEATED_KEY_BYTES.contains(&key.byte_len());
+        if let Some(last) = self
+            .entries
+            .last()
+            .filter(|_| is_kept && key == self.last_key.as_row_ref())
+        {
+            return self
+                .bytes
+                .extend_from_within(last.start as usize..last.key_end as usize);
+        }
+        KeyRef::encode(key, &mut self.bytes);
+        self.last_key.clear();
+        if is_kept {
+            self.last_key.extend_row(key);
+        }
+    }
+
+    /// An empty buffer with room for as many updates as this one has.
+    pub fn successor(&self) -> UpdateBuffer {
+        let with_spare = |count: usize| count + count / 8;
+        UpdateBuffer {
+            bytes: Vec::with_capacity(with_spare(self.bytes.len().min(BYTES_MAX))),
+            entries: Vec::with_capacity(with_spare(self.entries.len())),
+            ..UpdateBuffer::default()
+        }
     }
 
     #[inline]
@@ -196,7 +241,7 @@ impl UpdateBuffer {
     }
 
     /// The digit at this offset of the update's string, padded with zeros, in the high bits.
-    #[inline]
+    #[inline(always)]
     fn digit(&self, entry: &Entry, offset: usize) -> u128 {
         let start = entry.start as usize + offset;
         let len = (entry.end as usize - start).min(DIGIT_BYTES);
@@ -208,7 +253,7 @@ impl UpdateBuffer {
                 word
             }
         };
-        u128::from_be_bytes(word) & !(u128::MAX >> (8 * len))
+        u128::from_be_bytes(word) & DIGIT_MASKS[len]
     }
 
     /// Whether two updates have the same key, and whether also the same value.
@@ -219,8 +264,21 @@ impl UpdateBuffer {
         if first_difference < DIGIT_BYTES {
             return ((a.key_end - a.start) as usize <= first_difference, false);
         }
-        let (a, b) = (self.rows(a), self.rows(self.entry(next)));
-        (a.0 == b.0, a == b)
+        let b = self.entry(next);
+        let (key_bytes, bytes) = ((a.key_end - a.start) as usize, (a.end - a.start) as usize);
+        let mut offset = DIGIT_BYTES;
+        // No string is a prefix of another, so `b` does not end before they differ.
+        while offset < bytes {
+            let differences = self.digit(a, offset) ^ self.digit(b, offset);
+            if differences != 0 {
+                return (
+                    key_bytes <= offset + differences.leading_zeros() as usize / 8,
+                    false,
+                );
+            }
+            offset += DIGIT_BYTES;
+        }
+        (true, true)
     }
 }
 

@@ -38,6 +38,7 @@ impl SortedBatch {
         at..at + usize::from(at < end && self.vals.prefixed(at).compare(value).is_eq())
     }
 
+    #[inline(always)]
     pub fn updates_of(&self, value: usize) -> impl Iterator<Item = (T, WideDiff)> {
         let (start, end) = self.updates.bounds(value);
         (start..end).map(|at| (self.updates.times[at], self.updates.diffs[at]))

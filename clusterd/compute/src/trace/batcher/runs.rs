@@ -37,7 +37,9 @@ impl Runs {
     pub fn push(&mut self, ((key, value), time, diff): &KeyedUpdate) {
         self.recent.push(key.as_ref(), value.as_ref(), *time, *diff);
         if self.recent.is_full() {
+            let next = self.recent.successor();
             self.end_run();
+            self.recent = next;
         }
     }
 

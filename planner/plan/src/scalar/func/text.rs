@@ -331,7 +331,14 @@ fn split_part<'a>(_: &EvalCtx, _: &SqlType, a: &[Datum<'a>], _: &'a RowArena) ->
         return Ok(Datum::String(if whole { s } else { "" }));
     }
     let index = n.unsigned_abs() as usize - 1;
-    let field = if n > 0 {
+    let field = if let (&[byte], 1..) = (delimiter.as_bytes(), n) {
+        // A search for a string takes long to set up.
+        let mut starts =
+            std::iter::once(0).chain(memchr::memchr_iter(byte, s.as_bytes()).map(|at| at + 1));
+        starts
+            .nth(index)
+            .map(|start| &s[start..starts.next().map_or(s.len(), |next| next - 1)])
+    } else if n > 0 {
         s.split(delimiter).nth(index)
     } else {
         s.rsplit(delimiter).nth(index)

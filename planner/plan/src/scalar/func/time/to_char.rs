@@ -61,6 +61,21 @@ fn format<'a>(parts: Parts, template: &str, arena: &'a RowArena) -> EvalResult<'
 
 /// The width is that of the digits; a sign comes before them. `write!` takes several times as long.
 fn push_number(value: i64, width: usize, out: &mut String) {
+    let mut push_pair = |pair: i64| {
+        out.push(char::from(b'0' + (pair / 10) as u8));
+        out.push(char::from(b'0' + (pair % 10) as u8));
+    };
+    match (width, value) {
+        (2, 0..100) => push_pair(value),
+        (4, 0..10_000) => {
+            push_pair(value / 100);
+            push_pair(value % 100);
+        }
+        _ => push_any_number(value, width, out),
+    }
+}
+
+fn push_any_number(value: i64, width: usize, out: &mut String) {
     let mut digits = [b'0'; 20];
     let (mut rest, mut start) = (value.unsigned_abs(), digits.len());
     while rest > 0 {
@@ -313,15 +328,12 @@ impl Parts {
 
     fn year_digits(&self, year: i64, digits: u8, compact: bool, out: &mut String) {
         let year = self.shown_year(year);
-        let (value, width) = match digits {
-            4 => (year, 4 + usize::from(year < 0)),
-            digits => {
-                let value = year % 10i64.pow(digits.into());
-                (value, usize::from(digits) + usize::from(value < 0))
-            }
+        let value = if digits == 4 {
+            year
+        } else {
+            year % 10i64.pow(digits.into())
         };
-        let width = if compact { 0 } else { width };
-        write!(out, "{value:0width$}").expect("strings take all text");
+        push_number(value, if compact { 0 } else { digits.into() }, out);
     }
 
     /// Nothing for an interval of whole years.
