@@ -26,7 +26,6 @@ impl RowRef<'_> {
         let (left_length, right_length) = match (left_tag, right_tag) {
             (tag::INT64..=tag::INT64_END, tag::INT64..=tag::INT64_END) => lengths(tag::INT64),
             (tag::INT32..=tag::INT32_END, tag::INT32..=tag::INT32_END) => lengths(tag::INT32),
-
             (tag::DATE, tag::DATE) => (4, 4),
             (tag::STRING.., tag::STRING..) => {
                 let (left_length, right_length) = lengths(tag::STRING);
