@@ -15,6 +15,7 @@ mod conflicts;
 mod connect;
 mod etcd;
 mod goals;
+mod instructions;
 mod measure;
 mod memory;
 mod mesh;
@@ -27,6 +28,7 @@ mod reads;
 mod recovery;
 mod scale;
 mod side_by_side;
+mod spellings;
 mod state;
 mod steady;
 mod storage;
@@ -83,6 +85,10 @@ enum Command {
     /// What a single-row update of a materialized view costs, at two sizes of the data and among
     /// many views.
     Views(views::Options),
+    /// Other spellings of those views: they must have the same rows, and do about as much work.
+    Spellings(spellings::Options),
+    /// Instructions that the server executes for views, reads and writes, beside another release.
+    Instructions(instructions::Options),
     /// Events per processor second of the Nexmark queries, beside Feldera's engine.
     Nexmark(nexmark::Options),
     /// One replica on several nodes: capacity, speed, the division of work, latency, isolation and
@@ -123,6 +129,8 @@ async fn run(command: Command) -> Result<()> {
         Command::Steady(options) => steady::run(&options).await,
         Command::Mesh(options) => mesh::run(&options).await,
         Command::Views(options) => views::run(&options).await,
+        Command::Spellings(options) => spellings::run(&options).await,
+        Command::Instructions(options) => instructions::run(&options).await,
         Command::Scale(options) => scale::run(&options).await,
         Command::State(options) => state::run(&options).await,
         Command::Storage(options) => storage::run(&options).await,

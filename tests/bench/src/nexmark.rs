@@ -9,7 +9,7 @@
 //! With `--state-memory-mib`, both engines keep most of their state on disk (see [`state`]).
 //! *Engine* then also counts the time that the other threads take beyond a run without a view.
 
-mod events;
+pub mod events;
 mod feldera;
 pub mod queries;
 mod server;
@@ -27,7 +27,7 @@ use events::{Commit, EVENTS_MAX, EVENTS_PER_SECOND};
 use feldera::Feldera;
 use queries::Query;
 use server::Outcome;
-pub use server::load;
+pub use server::{SCHEMA, Writer, load};
 use state::{StateMemory, StateSize};
 
 /// Between two live commits.
@@ -36,8 +36,8 @@ const TICK: Duration = Duration::from_millis(10);
 const RATE_WITHOUT_VIEW_MIN: f64 = 320.0;
 const RATE_WITH_VIEW_MIN: f64 = 90.0;
 /// The rate of our engine over that of dbsp: of each query, and the geometric mean.
-const RATIO_MIN: f64 = 0.5;
-const MEAN_RATIO_MIN: f64 = 1.0;
+const RATIO_MIN: f64 = 0.9;
+const MEAN_RATIO_MIN: f64 = 1.5;
 /// The ratio of each query when the state is on disk.
 const RATIO_ON_DISK_MIN: f64 = 1.0;
 /// What `--only` calls the run without a view.

@@ -6,9 +6,9 @@
 //! size, so the ideal growth is 1.
 
 mod cost;
-mod many;
-mod queries;
-mod tables;
+pub mod many;
+pub mod queries;
+pub mod tables;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -66,6 +66,8 @@ struct Size {
 struct Figures {
     update_ms: f64,
     build: Duration,
+    /// The time of the same query, asked once, unless it was cancelled after half the build's time.
+    once: Option<Duration>,
     /// By the server's own account.
     bytes: f64,
 }
@@ -94,9 +96,9 @@ pub async fn run(options: &Options) -> Result<()> {
         let (small, large) = (sizes[0].rows, sizes[1].rows);
         println!(
             "| view | write | update at {small} rows | at {large} | growth | goal \
-             | build at {small} | at {large} | memory at {small} | at {large} | load average |"
+             | build at {small} | at {large} | asked once | memory at {small} | at {large} | load average |"
         );
-        println!("|---|---|---|---|---|---|---|---|---|---|---|");
+        println!("|---|---|---|---|---|---|---|---|---|---|---|---|");
         for view in &views {
             let cells = compare(view, &sizes, &meter, options, &mut goals).await?;
             let (name, write, load) = (view.name, view.write.name, load_average());
@@ -132,7 +134,7 @@ async fn compare(
                 let goal = goals.at_most(view.name, f64::NAN, GROWTH_MAX, "x");
                 let error = error.to_string().replace(['|', '\n'], " ");
                 let rows = size.rows;
-                return Ok(format!("at {rows} rows: {error} | | | {goal} | | | |"));
+                return Ok(format!("at {rows} rows: {error} | | | {goal} | | | | |"));
             }
         }
     }
@@ -143,8 +145,11 @@ async fn compare(
     } else {
         goals.at_most(view.name, growth, GROWTH_MAX, "x")
     };
+    let once = large.once.map_or("over half the build".to_owned(), |once| {
+        format!("{:.2} s", once.as_secs_f64())
+    });
     Ok(format!(
-        "{:.2} ms | {:.2} ms | {growth:.1}x | {goal} | {:.2} s | {:.2} s | {:.1} MB | {:.1} MB",
+        "{:.2} ms | {:.2} ms | {growth:.1}x | {goal} | {:.2} s | {:.2} s | {once} | {:.1} MB | {:.1} MB",
         small.update_ms,
         large.update_ms,
         small.build.as_secs_f64(),
@@ -172,8 +177,27 @@ async fn measure(view: &View, size: &Size, meter: &Meter) -> Result<Figures> {
     Ok(Figures {
         update_ms,
         build,
+        once: ask_once(view, sql, build / 2).await?,
         bytes: sql.one(bytes).await?.parse()?,
     })
+}
+
+/// The time that the query takes without sending its rows, unless that is more than `limit`.
+async fn ask_once(view: &View, sql: &Sql, limit: Duration) -> Result<Option<Duration>> {
+    must(
+        sql,
+        &format!("set statement_timeout = {}", limit.as_millis().max(50)),
+    )
+    .await?;
+    let started = Instant::now();
+    let answer = sql.run(&format!("explain analyze {}", view.query)).await;
+    let elapsed = started.elapsed();
+    must(sql, "reset statement_timeout").await?;
+    match answer {
+        Ok(()) => Ok(Some(elapsed)),
+        Err(error) if harness::sql::sqlstate(&error) == "57014" => Ok(None),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Removes what [`measure`] has added, however far it got.

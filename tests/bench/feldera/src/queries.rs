@@ -4,7 +4,7 @@
 //! materialized view, it would be right after deletions too, closes no window, and keeps its
 //! result. Days and minutes are numbers until the result is printed.
 
-use dbsp::operator::Max;
+use dbsp::operator::{Max, Min};
 use dbsp::utils::{Tup2, Tup3, Tup4};
 use dbsp::{
     DBData, IndexedZSetReader, OrdIndexedZSet, OrdZSet, RootCircuit, Stream, ZSetHandle, ZWeight,
@@ -19,14 +19,19 @@ pub type Rows = Box<dyn FnOnce() -> Vec<(String, ZWeight)> + Send>;
 
 pub fn named(name: &str) -> Option<fn(&mut Tables) -> Rows> {
     Some(match name {
+        "q2" => q2,
         "q3" => q3,
         "q4" => q4,
         "q5" => q5,
         "q7" => q7,
+        "q8" => q8,
         "q9" => q9,
         "q15" => q15,
         "q16" => q16,
+        "q17" => q17,
         "q18" => q18,
+        "q20" => q20,
+        "q22" => q22,
         _ => return None,
     })
 }
@@ -94,6 +99,13 @@ fn materialize<K: DBData, V: DBData>(changes: &Indexed<K, V>, text: fn(K, V) -> 
         }
         rows
     })
+}
+
+/// The prices of a few auctions.
+fn q2(tables: &mut Tables) -> Rows {
+    let bids = tables.bids();
+    let prices = bids.flat_map_index(|b| (b.auction % 123 == 0).then_some((b.auction, b.price)));
+    materialize(&prices, |auction, price| format!("{auction}\t{price}"))
 }
 
 /// Who sells in category 10 in three states.
@@ -178,6 +190,23 @@ fn q7(tables: &mut Tables) -> Rows {
     })
 }
 
+/// The persons who open an auction in the same 10 s in which they register.
+fn q8(tables: &mut Tables) -> Rows {
+    let window = |time: Time| time - time % 10_000;
+    // The id of a person is unique, so only the sellers need to be made distinct.
+    let persons = tables.persons();
+    let persons = persons.map_index(move |p| (Tup2(p.id, window(p.time)), p.name.clone()));
+    let sellers = tables
+        .auctions()
+        .map(move |a| Tup2(a.seller, window(a.time)))
+        .distinct()
+        .map_index(|seller| (*seller, ()));
+    let new = persons.join_index(&sellers, |key, name, ()| Some((*key, name.clone())));
+    materialize(&new, |Tup2(id, start), name| {
+        format!("{id}\t{name}\t{}", timestamp(start))
+    })
+}
+
 /// Each auction with its winning bid.
 fn q9(tables: &mut Tables) -> Rows {
     let auctions = tables.auctions().map_index(|a| (a.id, a.clone()));
@@ -240,17 +269,8 @@ fn statistics<K: DBData>(
     group: impl Fn(&Bid) -> K + Copy + 'static,
 ) -> Indexed<K, Statistics> {
     const ZERO: Counts = Tup4(0, 0, 0, 0);
-    let rank = |b: &Bid| i64::from(b.price >= 10_000) + i64::from(b.price >= 1_000_000);
-    let counts = |&rank: &i64| -> Counts {
-        Tup4(
-            1,
-            (rank == 0).into(),
-            (rank == 1).into(),
-            (rank == 2).into(),
-        )
-    };
     let distinct = |column: fn(&Bid) -> i64, place: fn(Counts) -> Statistics| {
-        bids.map_index(move |b| (Tup2(group(b), column(b)), rank(b)))
+        bids.map_index(move |b| (Tup2(group(b), column(b)), rank(b.price)))
             .aggregate_linear_postprocess(counts, |Tup4(all, low, middle, high): Counts| {
                 Tup4(all.min(1), low.min(1), middle.min(1), high.min(1))
             })
@@ -258,14 +278,50 @@ fn statistics<K: DBData>(
     };
     let bidders = distinct(|b| b.bidder, |counts| Tup3(ZERO, counts, ZERO));
     let auctions = distinct(|b| b.auction, |counts| Tup3(ZERO, ZERO, counts));
-    bids.map_index(move |b| (group(b), Tup3(counts(&rank(b)), ZERO, ZERO)))
+    bids.map_index(move |b| (group(b), Tup3(counts(&rank(b.price)), ZERO, ZERO)))
         .sum([&bidders, &auctions])
         .aggregate_linear_postprocess(|part| *part, |sum: Statistics| sum)
 }
 
+/// Whether a price is low (0), middle (1) or high (2).
+fn rank(price: i64) -> i64 {
+    i64::from(price >= 10_000) + i64::from(price >= 1_000_000)
+}
+
+/// The counts of one bid.
+fn counts(&rank: &i64) -> Counts {
+    let is = |wanted| i64::from(rank == wanted);
+    Tup4(1, is(0), is(1), is(2))
+}
+
 fn statistics_text(Tup3(bids, bidders, auctions): Statistics) -> String {
-    let text = |Tup4(all, low, middle, high)| format!("{all}\t{low}\t{middle}\t{high}");
-    [bids, bidders, auctions].map(text).join("\t")
+    [bids, bidders, auctions].map(numbers_text).join("\t")
+}
+
+fn numbers_text(Tup4(a, b, c, d): Tup4<i64, i64, i64, i64>) -> String {
+    format!("{a}\t{b}\t{c}\t{d}")
+}
+
+/// Statistics of the prices of each auction and day. The average is rounded down.
+fn q17(tables: &mut Tables) -> Rows {
+    let bids = tables.bids();
+    let prices = bids.map_index(|b| (Tup2(b.auction, b.time / DAY), b.price));
+    let sums = prices.aggregate_linear_postprocess(
+        |price| Tup2(counts(&rank(*price)), *price),
+        |sums: Tup2<Counts, i64>| sums,
+    );
+    let days = prices
+        .aggregate(Min)
+        .join_index(&prices.aggregate(Max), |key, min, max| {
+            Some((*key, Tup2(*min, *max)))
+        })
+        .join_index(&sums, |key, &Tup2(min, max), &Tup2(counts, sum)| {
+            Some((*key, Tup2(counts, Tup4(min, max, sum / counts.0, sum))))
+        });
+    materialize(&days, |Tup2(auction, day), Tup2(counts, prices)| {
+        let [counts, prices] = [counts, prices].map(numbers_text);
+        format!("{auction}\t{}\t{counts}\t{prices}", date(day * DAY))
+    })
 }
 
 record!(
@@ -298,4 +354,36 @@ fn q18(tables: &mut Tables) -> Rows {
             b.price, b.extra
         )
     })
+}
+
+/// The bids in category 10 with their auctions.
+fn q20(tables: &mut Tables) -> Rows {
+    let auctions = tables.auctions();
+    let auctions = auctions.flat_map_index(|a| (a.category == 10).then(|| (a.id, a.clone())));
+    let bids = tables.bids().map_index(|b| (b.auction, b.clone()));
+    let joined = bids.join_index(&auctions, |_, b, a| Some((b.clone(), a.clone())));
+    materialize(&joined, |b, a| {
+        let [start, end, time] = [a.time, a.expires, b.time].map(timestamp);
+        let bid = format!("{}\t{}\t{}", b.auction, b.bidder, b.price);
+        let source = format!("{}\t{}\t{time}\t{}", b.channel, b.url, b.extra);
+        let item = format!("{}\t{}", a.item_name, a.description);
+        let terms = format!("{}\t{}\t{start}\t{end}", a.initial_bid, a.reserve);
+        let rest = format!("{}\t{}\t{}", a.seller, a.category, a.extra);
+        format!("{bid}\t{source}\t{item}\t{terms}\t{rest}")
+    })
+}
+
+/// Each bid with three directories of its URL.
+fn q22(tables: &mut Tables) -> Rows {
+    let bids = tables.bids().map_index(|b| {
+        let part = |n| b.url.split('/').nth(n).unwrap_or_default().to_owned();
+        let source = Tup4(b.channel.clone(), part(3), part(4), part(5));
+        (Tup3(b.auction, b.bidder, b.price), source)
+    });
+    materialize(
+        &bids,
+        |Tup3(auction, bidder, price), Tup4(channel, a, b, c)| {
+            format!("{auction}\t{bidder}\t{price}\t{channel}\t{a}\t{b}\t{c}")
+        },
+    )
 }

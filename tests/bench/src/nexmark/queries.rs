@@ -27,7 +27,12 @@ impl Query {
         match self.name {
             // The other program has no decimal numbers.
             "q4" => Some("select category, floor(avg * 1000) from q4".to_owned()),
-            "q3" | "q5" | "q7" | "q9" | "q15" | "q16" | "q18" => {
+            "q17" => Some(
+                "select auction, day, total_bids, rank1_bids, rank2_bids, rank3_bids, min_price, \
+                 max_price, floor(avg_price), sum_price from q17"
+                    .to_owned(),
+            ),
+            "q2" | "q3" | "q5" | "q7" | "q8" | "q9" | "q15" | "q16" | "q18" | "q20" | "q22" => {
                 Some(format!("select * from {}", self.name))
             }
             _ => None,

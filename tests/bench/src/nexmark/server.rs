@@ -17,7 +17,7 @@ use super::{Options, Phases, TICK};
 use crate::measure::must;
 use crate::processor::{compute_time, process_time, wait_until_idle};
 
-const SCHEMA: &str = include_str!("tables.sql");
+pub const SCHEMA: &str = include_str!("tables.sql");
 /// Of a CopyData message.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
 /// The whole server is idle if it works for less than a tenth of such a period. That is long enough
@@ -102,7 +102,8 @@ pub async fn load(sql: &Sql, events: u64) -> Result<()> {
     Ok(())
 }
 
-struct Writer<'a> {
+/// Writes commits to the tables.
+pub struct Writer<'a> {
     sql: &'a Sql,
     /// For each of [`TABLES`].
     copies: Vec<Statement>,
@@ -111,7 +112,7 @@ struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    async fn new(sql: &'a Sql, query: Option<&Query>) -> Result<Writer<'a>> {
+    pub async fn new(sql: &'a Sql, query: Option<&Query>) -> Result<Writer<'a>> {
         let mut copies = Vec::new();
         for table in TABLES {
             let copy = format!("copy {table} from stdin");
@@ -164,7 +165,7 @@ impl<'a> Writer<'a> {
         })
     }
 
-    async fn write(&self, commit: &Commit) -> Result<()> {
+    pub async fn write(&self, commit: &Commit) -> Result<()> {
         must(self.sql, "begin").await?;
         for (copy, lines) in self.copies.iter().zip(&commit.lines) {
             self.copy(copy, lines).await.map_err(described)?;

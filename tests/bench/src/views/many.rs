@@ -16,11 +16,10 @@ const ROWS: usize = 200;
 
 pub async fn run(sql: &Sql, meter: &Meter, views: usize, goals: &mut Goals) -> Result<()> {
     ensure!(views > VIEWS_PER_TABLE, "too few views to compare");
-    must(sql, "create table names (k int primary key, name text)").await?;
-    fill(sql, "names", "x, 'name ' || x", 20).await?;
+    create_names(sql).await?;
     let mut costs = Vec::new();
     for more in [0..VIEWS_PER_TABLE, VIEWS_PER_TABLE..views] {
-        create(sql, more).await?;
+        create(sql, more, VIEWS_PER_TABLE).await?;
         let write = |n| format!("insert into t0 values ({}, 1, -1)", ROWS + n);
         let read = format!("select 1 from m{} limit 1", VIEWS_PER_TABLE - 1);
         costs.push(meter.update_ms(sql, &write, &read).await?);
@@ -38,10 +37,16 @@ pub async fn run(sql: &Sql, meter: &Meter, views: usize, goals: &mut Goals) -> R
     Ok(())
 }
 
+/// Creates the table that half of the views join.
+pub async fn create_names(sql: &Sql) -> Result<()> {
+    must(sql, "create table names (k int primary key, name text)").await?;
+    fill(sql, "names", "x, 'name ' || x", 20).await
+}
+
 /// Creates these views with their tables, and waits until they are built.
-async fn create(sql: &Sql, views: Range<usize>) -> Result<()> {
-    for first in views.clone().step_by(VIEWS_PER_TABLE) {
-        let table = format!("t{}", first / VIEWS_PER_TABLE);
+pub async fn create(sql: &Sql, views: Range<usize>, per_table: usize) -> Result<()> {
+    for first in views.clone().step_by(per_table) {
+        let table = format!("t{}", first / per_table);
         let columns = "id int primary key, k int, v int";
         must(sql, &format!("create table {table} ({columns})")).await?;
         fill(sql, &table, "x, x % 20, x", ROWS).await?;
@@ -53,7 +58,7 @@ async fn create(sql: &Sql, views: Range<usize>) -> Result<()> {
             let query = format!("select {outputs} from {table} {join} where v <> {n} group by 1");
             format!("create materialized view m{n} as {query};")
         };
-        let last = views.end.min(first + VIEWS_PER_TABLE);
+        let last = views.end.min(first + per_table);
         must(sql, &(first..last).map(view).collect::<String>()).await?;
     }
     for n in views {

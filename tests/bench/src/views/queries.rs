@@ -1,5 +1,7 @@
 //! The views that are measured. Each stands for its kind.
 
+mod forms;
+
 use super::tables::{
     ALERT, CUSTOMER, EVENT, LATE_EVENT, LEAD, ORDER, QUOTE, STORE_NAME, STORE_RATE, TRADE,
     TRANSIENT_CUSTOMER, UNREAD_COLUMN, Write,
@@ -15,6 +17,8 @@ pub struct View {
     /// Whether a write changes ten times as many rows of the view when the tables are ten times as
     /// large.
     pub changes_grow: bool,
+    /// The view of which this one is another spelling.
+    pub same_as: Option<&'static str>,
 }
 
 pub fn all() -> Vec<View> {
@@ -26,6 +30,7 @@ pub fn all() -> Vec<View> {
         JOINS,
         TEMPORAL,
         RECURSIVE,
+        forms::FORMS,
     ]
     .concat()
 }
@@ -37,12 +42,20 @@ const fn view(name: &'static str, write: Write, query: &'static str) -> View {
         query,
         indexes: &[],
         changes_grow: false,
+        same_as: None,
     }
 }
 
 impl View {
     const fn after(self, indexes: &'static [&'static str]) -> View {
         View { indexes, ..self }
+    }
+
+    const fn same_as(self, name: &'static str) -> View {
+        View {
+            same_as: Some(name),
+            ..self
+        }
     }
 
     const fn changes_grow(self) -> View {

@@ -136,6 +136,10 @@ pub async fn create(sql: &Sql, n: usize) -> Result<()> {
     Ok(())
 }
 
+pub fn names() -> impl Iterator<Item = &'static str> {
+    tables(super::ROWS_MIN).into_iter().map(|(name, ..)| name)
+}
+
 /// Name, columns, row number `x`, and the number of rows. Stores, devices and symbols are as many
 /// at any size.
 fn tables(n: usize) -> [(&'static str, &'static str, String, usize); 13] {
