@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     /// Functions that the first release did not have.
-    const ABOVE_LEVEL_0: [&str; 85] = [
+    const ABOVE_LEVEL_0: [&str; 88] = [
         "advisory_lock_int4",
         "advisory_lock_int8",
         "all_texticlike",
@@ -226,6 +226,7 @@ mod tests {
         "dtand",
         "enum_end",
         "enum_range",
+        "error_of",
         "frame_reach",
         "frame_reach_timestamptz",
         "hashtext",
@@ -234,6 +235,7 @@ mod tests {
         "lastval",
         "name_get",
         "nextval_oid",
+        "or_null",
         "parameter_access",
         "parse_ident",
         "pg_advisory_unlock_all",
@@ -265,6 +267,7 @@ mod tests {
         "unicode_is_normalized",
         "unicode_normalize",
         "unistr",
+        "unless_failed",
         "uuid_generate_v3",
         "uuid_generate_v5",
         "uuid_nil",
