@@ -25,6 +25,8 @@ mod recover;
 mod repository;
 mod restore;
 
+pub use node::allocator::Allocator;
+
 use anyhow::{Context, Result};
 use args::{Cli, CliCommand, ConfigCommand};
 use clap::Parser;

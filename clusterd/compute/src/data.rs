@@ -9,3 +9,4 @@ pub mod packed;
 pub mod rows;
 pub mod shape;
 pub mod types;
+pub mod updates;

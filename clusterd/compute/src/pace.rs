@@ -66,6 +66,9 @@ const SUCCESSORS_MIN: usize = 4;
 /// Operators activated per step for work that can wait: about as many as get time for it.
 const DEFERRED_PER_STEP: usize = 16;
 
+/// A change takes a step for each operator with state on its way. Only a loop takes many more.
+const SMALL_STEPS_MAX: usize = 32;
+
 /// How long a waiting read shortens turns: a view that takes longer has work of its own to do.
 const READ_PRIORITY: Duration = Duration::from_millis(10);
 
@@ -298,6 +301,24 @@ impl Pace {
         }
         self.0.turn.set(successors.pop_front());
         matches!(first, Some((_, Backlog::Inputs))).then_some(StepOwner::Inputs)
+    }
+
+    /// Calls `step` until it returns false. These steps share the time that one has for small work.
+    /// Returns false if it gives up before, because there is a backlog or the work does not end.
+    pub fn repeat_small_steps(&self, mut step: impl FnMut() -> bool) -> bool {
+        for number in 0..SMALL_STEPS_MAX {
+            if self.has_backlog() {
+                break;
+            }
+            if number == 0 {
+                self.0.step_ends.set(self.0.clock.now() + STEP);
+            }
+            self.0.step.update(|step| step + 1);
+            if !step() {
+                return true;
+            }
+        }
+        false
     }
 
     /// Whether any operator or input needs more turns, and can have them.

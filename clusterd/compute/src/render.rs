@@ -10,19 +10,19 @@ pub mod meters;
 pub mod recursion;
 pub mod traces;
 
+use crate::data::error_row;
 use crate::data::types::*;
+use crate::data::updates::MESSAGE_UPDATES;
 use crate::operator::activity::Activity;
 use crate::operator::arrange::{Arrangement, arrange, arrange_errors, arrange_keyed, flatten};
+use crate::operator::channel::KeyedRows;
 use crate::operator::import::{Gate, ImportPort};
-use crate::operator::keying::{Keying, key_rows};
-use crate::operator::ok_err::{Changes, row_by_row, union};
-use crate::operator::row_mfp::RowMfp;
-use crate::operator::source::{SourceInput, SourcePort, count_uses, import_below};
+use crate::operator::keying::{Keying, by_key, key_rows};
+use crate::operator::source::{SourcePort, count_uses, import_below};
+use crate::operator::stateless::{constant, map_rows, negate, union};
 use crate::operator::subexpressions::shared;
 use crate::operator::subscribe::SubscribeSink;
-use crate::operator::{
-    delay, flat_map, import, ok_err, reduce, subscribe, threshold, top_k, window,
-};
+use crate::operator::{delay, flat_map, import, reduce, subscribe, threshold, top_k, window};
 use crate::render::event_log::EventLog;
 use crate::render::meters::Meters;
 use crate::render::traces::{TraceEntry, TraceManager};
@@ -41,10 +41,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
-use timely::dataflow::Stream;
-use timely::dataflow::operators::core::input::Input;
-use timely::dataflow::operators::vec::Broadcast;
-use timely::dataflow::operators::{CapabilitySet, ToStream};
+use timely::dataflow::operators::CapabilitySet;
 use timely::progress::Antichain;
 use timely::worker::Worker;
 
@@ -267,13 +264,6 @@ impl<'s> Context<'s> {
         format!("{}: {what} #{}", self.name, self.operators)
     }
 
-    /// An input that starts at the dataflow's `as_of`.
-    fn new_input<D: Clone + 'static>(&self) -> (SourceInput<D>, Stream<'s, T, Vec<D>>) {
-        let (mut input, stream) = self.scope.new_input::<Vec<D>>();
-        input.advance_to(self.as_of);
-        (input, stream)
-    }
-
     /// The bundle bound to the id. A table's input is created when it is first read.
     fn bound(&mut self, id: Id) -> Result<Bundle<'s>, RenderError> {
         if let Id::Global(global) = id
@@ -320,11 +310,14 @@ impl<'s> Context<'s> {
     }
 
     fn table_input(&mut self, shard: ShardId, mfp: &Mfp) -> (Rows<'s>, Vec<Rows<'s>>) {
-        let (oks, rows) = self.new_input::<Update>();
-        let mfp = RowMfp::new(&shared(mfp), &[mfp.input_arity]);
-        let (errs, err_rows) = mfp.can_fail().then(|| self.new_input()).unzip();
-        self.sources.push(SourcePort::rows(shard, mfp, oks, errs));
-        (rows, Vec::from_iter(err_rows))
+        let (mut rows, errs) = self.input(shard, Keying::split(&shared(mfp), 0, false));
+        (rows.remove(0), errs)
+    }
+
+    fn input(&mut self, shard: ShardId, keying: Keying) -> (Vec<Rows<'s>>, Vec<Rows<'s>>) {
+        let (port, streams, errs) = SourcePort::new(self.scope, shard, keying, self.as_of);
+        self.sources.push(port);
+        (streams, Vec::from_iter(errs))
     }
 
     fn keyed_inputs(
@@ -332,11 +325,8 @@ impl<'s> Context<'s> {
         shard: ShardId,
         keying: Keying,
     ) -> (Vec<KeyedRows<'s>>, Vec<Rows<'s>>) {
-        let (oks, keyed) = (0..keying.outputs()).map(|_| self.new_input()).unzip();
-        let (errs, err_rows) = keying.can_fail().then(|| self.new_input()).unzip();
-        self.sources
-            .push(SourcePort::keyed(shard, keying, oks, errs));
-        (keyed, Vec::from_iter(err_rows))
+        let (streams, errs) = self.input(shard, keying);
+        (by_key(streams), errs)
     }
 
     fn import_index(
@@ -377,7 +367,7 @@ impl<'s> Context<'s> {
         };
         let (errs, _) = flatten(
             &errs,
-            &Mfp::identity(4),
+            &Mfp::identity(error_row::ARITY),
             lookup,
             &format!("{name} errors as rows"),
         );
@@ -433,7 +423,7 @@ impl<'s> Context<'s> {
             (None, Some(arrangement)) => flatten(arrangement, mfp, None, &name),
             (None, None) => return Err(RenderError::MissingArrangement),
         };
-        errs.push(mfp_errs);
+        errs.extend(mfp_errs);
         Ok(self.delayed(rows, mfp))
     }
 
@@ -507,7 +497,10 @@ impl<'s> Context<'s> {
                 let name = self.operator_name("read arrangement");
                 let (rows, errs) = flatten(arrangement, mfp, lookup.as_deref(), &name);
                 let rows = self.delayed(rows, mfp);
-                Ok(Bundle::from_rows(rows, [bundle.errs, vec![errs]].concat()))
+                Ok(Bundle::from_rows(
+                    rows,
+                    [bundle.errs, Vec::from_iter(errs)].concat(),
+                ))
             }
             Node::Let { id, value, body } => {
                 let value = self.render_binding(value)?;
@@ -562,12 +555,13 @@ impl<'s> Context<'s> {
             }
             Node::Negate { input } => {
                 let (rows, errs) = self.rows(input)?;
-                Ok(Bundle::from_rows(ok_err::negate(rows), errs))
+                Ok(Bundle::from_rows(negate(rows), errs))
             }
-            Node::Threshold { input, arity: _ } => {
+            Node::Threshold { input, arity } => {
                 let (rows, mut errs) = self.rows(input)?;
                 let name = self.operator_name("threshold");
-                let (rows, threshold_errs) = threshold::threshold(rows, &self.footprint, &name);
+                let (rows, threshold_errs) =
+                    threshold::threshold(rows, *arity, &self.footprint, &name);
                 errs.push(threshold_errs);
                 Ok(Bundle::from_rows(rows, errs))
             }
@@ -697,31 +691,30 @@ impl<'s> Context<'s> {
 
     /// Literal rows, emitted by the first worker only.
     fn constant(&mut self, rows: &Result<Vec<(Row, Diff)>, SqlError>) -> Bundle<'s> {
-        let as_of = self.as_of;
-        let mut oks: Vec<Update> = vec![];
-        let mut errs: Vec<Update> = vec![];
         let is_restored =
             self.footprint.registry().resumed_at().is_some() && !fault_injection::is("h105");
-        if self.scope.index() == 0 && !is_restored {
-            match rows {
-                Ok(rows) => oks.extend(
-                    rows.iter()
-                        .map(|(row, diff)| (row.clone(), as_of, (*diff).into())),
-                ),
-                Err(error) => {
-                    errs.push((crate::data::error_row::to_row(error), as_of, WideDiff::ONE))
+        let is_sender = self.scope.index() == 0 && !is_restored;
+        let stream = |rows: &[(Row, Diff)]| {
+            let message = |rows: &[(Row, Diff)]| {
+                let mut updates = Updates::default();
+                for (row, diff) in rows {
+                    updates.push_row(row.as_ref(), self.as_of, (*diff).into());
                 }
+                updates
+            };
+            constant(
+                self.scope,
+                rows.chunks(MESSAGE_UPDATES)
+                    .filter(|_| is_sender)
+                    .map(message)
+                    .collect(),
+            )
+        };
+        match rows {
+            Ok(rows) => Bundle::from_rows(stream(rows), vec![]),
+            Err(error) => {
+                Bundle::from_rows(stream(&[]), vec![stream(&[(error_row::to_row(error), 1)])])
             }
-        }
-        Bundle::from_rows(oks.to_stream(self.scope), vec![errs.to_stream(self.scope)])
-    }
-
-    /// Sends all errors to all workers, so that a lookup of one key on one worker finds them.
-    fn everywhere(&self, errs: Rows<'s>) -> Rows<'s> {
-        if self.scope.peers() == 1 {
-            errs
-        } else {
-            errs.broadcast()
         }
     }
 
@@ -735,11 +728,7 @@ impl<'s> Context<'s> {
                     .arrangement(key)
                     .ok_or(RenderError::MissingArrangement)?
                     .clone();
-                let errs = arrange_errors(
-                    self.everywhere(union(self.scope, bundle.errs)),
-                    &self.footprint,
-                    &name,
-                );
+                let errs = arrange_errors(self.scope, bundle.errs, &self.footprint, &name);
                 let oks = arrangement.arranged.trace;
                 let imported = self.imports.iter().find_map(|port| port.writer_of(&oks));
                 Ok(BuiltExport::Index(Box::new(TraceEntry::new(
@@ -813,14 +802,4 @@ fn after(first: &Mfp, second: &Mfp) -> Mfp {
         projection: second.projection.iter().map(|c| map(*c)).collect(),
         temporal: vec![],
     }
-}
-
-/// Applies an MFP to rows.
-fn map_rows<'s>(rows: Rows<'s>, mfp: &Mfp, name: &str) -> (Rows<'s>, Rows<'s>) {
-    let mut mfp = RowMfp::new(&shared(mfp), &[mfp.input_arity]);
-    row_by_row(rows, name, move |(row, time, diff), out: &mut Changes| {
-        let before = out.oks.len();
-        mfp.apply(&[row.as_ref()], time, diff, out);
-        (out.oks.get(before)).map_or(0, |(row, _, _)| row.byte_len())
-    })
 }

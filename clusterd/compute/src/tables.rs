@@ -94,13 +94,15 @@ impl TableUpdates for Stored<Arc<Batch>> {
         visit: &mut dyn FnMut(RowRef<'_>, Timestamp, Diff),
     ) {
         let mut buffer = RowPacker::new();
-        for index in rows {
-            let updates = self.updates.updates_of(index);
-            for (time, diff) in updates.filter(|(time, _)| *time >= from) {
-                let row = self.updates.row(index);
-                visit(self.layout.first(row, arity, &mut buffer), time, diff);
-            }
-        }
+        self.updates.for_each(
+            rows,
+            #[inline(always)]
+            |row, time, diff| {
+                if time >= from {
+                    visit(self.layout.first(row, arity, &mut buffer), time, diff);
+                }
+            },
+        );
     }
 }
 

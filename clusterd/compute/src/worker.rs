@@ -298,8 +298,7 @@ impl ComputeWorker {
             Some(_) => Some(Duration::ZERO),
         };
         self.timely.step_or_park(at_most);
-        // Operators that were activated stay listed until the next step.
-        self.timely.activations().borrow().empty_for() == Some(Duration::ZERO)
+        is_active(&self.timely)
     }
 
     fn begin_step(&self) -> Option<StepOwner> {
@@ -424,4 +423,9 @@ impl ComputeWorker {
         self.is_halted = true;
         self.shared.network.halt(reason);
     }
+}
+
+/// Whether operators have run in the last step, which stay listed until the next, or wait for that.
+fn is_active(timely: &Worker) -> bool {
+    timely.activations().borrow().empty_for() == Some(Duration::ZERO)
 }

@@ -67,6 +67,7 @@ impl ReadHold {
 }
 
 impl Drop for ReadHold {
+    #[inline]
     fn drop(&mut self) {
         let mut stripe = self.table.stripe(self.id);
         let Some(export) = stripe
@@ -98,6 +99,7 @@ impl HoldTable {
 
     /// A map stays valid if a holder of its lock panics: each change is one insertion or
     /// assignment.
+    #[inline]
     fn stripe(&self, id: GlobalId) -> MutexGuard<'_, BTreeMap<GlobalId, Export>> {
         self.stripes[(id.0 % STRIPES) as usize]
             .lock()
@@ -109,6 +111,7 @@ impl HoldTable {
     /// # Errors
     /// If no leader on this node knows the export, or if history at the timestamp has been
     /// released.
+    #[inline]
     pub fn acquire(self: &Arc<Self>, id: GlobalId, ts: Timestamp) -> Result<ReadHold, HoldError> {
         let mut stripe = self.stripe(id);
         let export = stripe.get_mut(&id).ok_or(HoldError::Unknown { id })?;

@@ -28,6 +28,7 @@ impl Routes {
         Arc::default()
     }
 
+    #[inline]
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, (Epoch, u64)>> {
         self.routes.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -44,6 +45,7 @@ impl Routes {
     }
 
     /// The route, if there is exactly one.
+    #[inline]
     pub fn only(&self) -> Option<Route> {
         let routes = self.lock();
         let mut all = routes.iter();

@@ -782,12 +782,12 @@ impl LineDecoder {
             for (i, field) in fields.iter().enumerate() {
                 let ty = &self.desc.types[i].ty;
                 let text = field.text().filter(|_| is_checked);
-                let datum = match text.and_then(|text| plain_value(ty, text)) {
-                    Some(datum) => datum,
-                    None => (field.parse(ty, &self.ctx, encoding, arena)).map_err(|e| (i, e))?,
-                };
-                has_null |= datum.is_null();
-                packer.push_inline(datum);
+                if text.and_then(|text| push_plain(ty, text, packer)).is_none() {
+                    let datum =
+                        (field.parse(ty, &self.ctx, encoding, arena)).map_err(|e| (i, e))?;
+                    has_null |= datum.is_null();
+                    packer.push(datum);
+                }
             }
             return Ok(Some(decoded(packer.finish_row(), has_null)));
         }
@@ -834,19 +834,20 @@ fn valid_text(bytes: &[u8]) -> &str {
         .unwrap_or_else(|| bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid()))
 }
 
-/// The value of a text without zero bytes, if it is of the most common kinds. `None`: the type's
-/// own parser has to read or refuse it.
-#[inline]
-fn plain_value<'a>(ty: &SqlType, text: &'a str) -> Option<Datum<'a>> {
-    if matches!(ty, SqlType::Text) {
-        Some(Datum::String(text))
-    } else if matches!(ty, SqlType::Int64) {
-        text.parse().ok().map(Datum::Int64)
-    } else if matches!(ty, SqlType::Int32) {
-        text.parse().ok().map(Datum::Int32)
-    } else {
-        None
+/// Appends the value of a text without zero bytes, if it is of the most common kinds. `None`: the
+/// type's own parser has to read or refuse it.
+#[inline(always)]
+fn push_plain(ty: &SqlType, text: &str, packer: &mut RowPacker) -> Option<()> {
+    match ty {
+        SqlType::Text => packer.push_inline(&Datum::String(text)),
+        SqlType::Int64 => packer.push_inline(&Datum::Int64(text.parse().ok()?)),
+        SqlType::Timestamp(None) => {
+            packer.push_inline(&Datum::Timestamp(repr::format::parse_iso_moment(text)?.0))
+        }
+        SqlType::Int32 => packer.push_inline(&Datum::Int32(text.parse().ok()?)),
+        _ => return None,
     }
+    Some(())
 }
 
 /// Whether a line has a field for each of these names.

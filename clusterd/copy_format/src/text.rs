@@ -14,6 +14,15 @@ pub fn split<'a>(
     fields.clear();
     let bytes = line.as_bytes();
     let mut start = 0;
+    if memchr::memchr(b'\\', bytes).is_none() && delimiter.is_ascii() {
+        let mut ends = memchr::memchr_iter(delimiter, bytes);
+        while start <= line.len() {
+            let raw = &line[start..ends.next().unwrap_or(line.len())];
+            fields.push((raw != null).then_some(raw.into()));
+            start += raw.len() + 1;
+        }
+        return Ok(());
+    }
     let mut at = 0;
     let mut escaped = false;
     loop {

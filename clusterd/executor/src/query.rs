@@ -36,12 +36,12 @@ use optimizer::optimize::{BoundPath, BoundSelect, Execution, SelectExec, SelectP
 use past::{check_not_replaced, plan_for_past};
 use plan::memory::Pool;
 use plan::{Dataflow, Finishing, Mfp, ScalarExpr};
-use planner::plans::{AsOfPlan, Effect};
-use planner::plans::{QueryPlan, SelectPlan};
+use planner::plans::{AsOfPlan, Effect, QueryPlan, SelectPlan};
 use protocol::monitoring::Wait;
-use repr::RelationDesc;
 use repr::error::{ErrorKind, Result};
-use repr::{ClusterId, Datum, Diff, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
+use repr::{
+    ClusterId, Datum, Diff, GlobalId, RelationDesc, Row, ShardId, SqlError, SqlState, Timestamp,
+};
 use run::{QueryRun, RunError};
 use session::Attempt;
 use session::adapter::Adapter;
@@ -363,12 +363,13 @@ async fn budgeted_answer(
 ) -> Result<Answer<Vec<Row>>, Failure> {
     if attempt.running_mut().begin_effects() {
         for effect in &select.effects {
-            run_effect(attempt, effect, params, point.ts).await?;
+            Box::pin(run_effect(attempt, effect, params, point.ts)).await?;
         }
     }
     let ts = match &select.as_of {
         Some(as_of) => {
-            Some(as_of_timestamp(attempt.adapter, attempt.context, as_of, params, point).await?)
+            let ts = as_of_timestamp(attempt.adapter, attempt.context, as_of, params, point);
+            Some(Box::pin(ts).await?)
         }
         None => None,
     };
@@ -665,7 +666,8 @@ pub async fn read_rows(
     Ok(answer.await?.in_memory()?)
 }
 
-/// Returns at least those rows that `finishing` needs.
+/// Returns at least those rows that `finishing` needs. Slow paths are boxed, because each caller copies
+/// the future.
 async fn rows_within(
     attempt: &mut Attempt<'_>,
     exec: &SelectExec,
@@ -701,64 +703,72 @@ async fn rows_within(
             keys,
             mfp,
         } => {
-            let (block, bytes_max) = (attempt.prepared_block(&mfp), budget.bytes_max as u64);
-            let rows = lookup::look_up(attempt, &view, (shard, space), &keys, &block, bytes_max);
+            let bytes_max = budget.bytes_max as u64;
+            let rows = lookup::look_up(attempt, &view, (shard, space), &keys, &mfp, bytes_max);
             Ok(Answer::Memory(rows?))
         }
+        // The slower paths are boxed, because each caller copies this future.
         BoundPath::Interpret { mir, inputs } => {
-            if exec.depends_on.iter().any(|id| id.is_system()) {
-                *attempt.reports_mut() =
-                    introspection::request_reports(attempt, &exec.depends_on, point).await;
-            }
-            let unordered = finishing.order_by.is_empty();
-            // With an OFFSET, rows are read in a fixed order: clients that fetch page after
-            // page expect the same order for each page.
-            let skips = (finishing.offset > 0).then_some(u64::MAX);
-            let wanted = finishing.wanted().or(skips).filter(|_| unordered);
-            let visits = read_set::watch_indexes(attempt.txn, exec, &read_before, point)
-                .filter(|_| as_of.is_none());
-            let run = QueryRun {
-                mir: &mir,
-                inputs: &inputs,
-                view: &view,
-                budget,
-                demand: budget.demand(wanted, finishing),
-                visits: visits.as_ref(),
-                work_rows_max: u64::MAX,
-            };
-            let rows = run.rows(attempt, point.state.catalog()).await;
-            *attempt.reports_mut() = Reports::default();
-            // The query has outgrown this node, or its reads the network.
-            let too_large = match rows {
-                Ok(rows) => {
-                    if let Some(visits) = visits {
-                        read_set::narrow(attempt.txn, visits);
+            Box::pin(async {
+                if exec.depends_on.iter().any(|id| id.is_system()) {
+                    *attempt.reports_mut() = Box::pin(introspection::request_reports(
+                        attempt,
+                        &exec.depends_on,
+                        point,
+                    ))
+                    .await;
+                }
+                let unordered = finishing.order_by.is_empty();
+                // With an OFFSET, rows are read in a fixed order: clients that fetch page after
+                // page expect the same order for each page.
+                let skips = (finishing.offset > 0).then_some(u64::MAX);
+                let wanted = finishing.wanted().or(skips).filter(|_| unordered);
+                let visits = read_set::watch_indexes(attempt.txn, exec, &read_before, point)
+                    .filter(|_| as_of.is_none());
+                let run = QueryRun {
+                    mir: &mir,
+                    inputs: &inputs,
+                    view: &view,
+                    budget,
+                    demand: budget.demand(wanted, finishing),
+                    visits: visits.as_ref(),
+                    work_rows_max: u64::MAX,
+                };
+                let rows = Box::pin(run.rows(attempt, point.state.catalog())).await;
+                *attempt.reports_mut() = Reports::default();
+                // The query has outgrown this node, or its reads the network.
+                let too_large = match rows {
+                    Ok(rows) => {
+                        if let Some(visits) = visits {
+                            read_set::narrow(attempt.txn, visits);
+                        }
+                        return Ok(rows);
                     }
-                    return Ok(rows);
+                    Err(RunError::Here(error)) if error.kind() == ErrorKind::OutOfMemory => error,
+                    Err(RunError::Here(error)) => return Err(error.into()),
+                    Err(RunError::Network(error)) => error,
+                    Err(RunError::InCluster(failure)) if mir.is_recursive() => failure.error,
+                    Err(RunError::InCluster(ArrangementError { arrangement, error })) => {
+                        let (export, cluster) = (arrangement.export, arrangement.cluster);
+                        let failure =
+                            read_failure(attempt, (export, cluster), error, exec, point, as_of);
+                        return Err(Box::pin(failure).await);
+                    }
+                };
+                let may_retry = budget.has_clusters && as_of.is_none();
+                if !(may_retry && may_fit_a_cluster(attempt.context, attempt.txn, exec, point)) {
+                    return Err(too_large.into());
                 }
-                Err(RunError::Here(error)) if error.kind() == ErrorKind::OutOfMemory => error,
-                Err(RunError::Here(error)) => return Err(error.into()),
-                Err(RunError::Network(error)) => error,
-                Err(RunError::InCluster(failure)) if mir.is_recursive() => failure.error,
-                Err(RunError::InCluster(ArrangementError { arrangement, error })) => {
-                    let (export, cluster) = (arrangement.export, arrangement.cluster);
-                    let failure =
-                        read_failure(attempt, (export, cluster), error, exec, point, as_of);
-                    return Err(Box::pin(failure).await);
-                }
-            };
-            let may_retry = budget.has_clusters && as_of.is_none();
-            if !(may_retry && may_fit_a_cluster(attempt.context, attempt.txn, exec, point)) {
-                return Err(too_large.into());
-            }
-            Box::pin(rows_in_cluster(
-                attempt,
-                (exec, finishing),
-                &mir,
-                point,
-                budget,
-                too_large,
-            ))
+                Box::pin(rows_in_cluster(
+                    attempt,
+                    (exec, finishing),
+                    &mir,
+                    point,
+                    budget,
+                    too_large,
+                ))
+                .await
+            })
             .await
         }
         BoundPath::Peek { keys, .. } if keys.is_empty() => Ok(Answer::Memory(vec![])),
@@ -775,7 +785,7 @@ async fn rows_within(
                 ..peek_request(attempt, point.state.catalog(), export, ts, mfp)
             };
             let _waiting = attempt.activity().waiting(Wait::Peek(export));
-            match attempt.adapter.clusters.peek(cluster, request).await {
+            match Box::pin(attempt.adapter.clusters.peek(cluster, request)).await {
                 Ok(rows) => Ok(Answer::Memory(rows)),
                 Err(error) => {
                     let failure =
@@ -790,35 +800,40 @@ async fn rows_within(
             cluster,
             ..
         } => {
-            let imports = dataflow.indexes.keys().copied().collect();
-            let _waiting = attempt
-                .activity()
-                .waiting(Wait::Dataflow { cluster, imports });
-            let query = TransientQuery {
-                dataflow: with_current_imports(dataflow, point.state.catalog()),
-                ts: as_of.unwrap_or(point.ts),
-                arity,
-                bytes_max: answer_bytes_max(attempt.memory),
-                catalog_version: point.state.catalog().version,
-                relaxed: attempt.context.settings.relaxed_reads(),
-            };
-            let clusters = &attempt.adapter.clusters;
-            let rows = match &budget.recorder {
-                Some(recorder) => Box::pin(recorder.query(clusters, cluster, query, exec)).await,
-                None => clusters.query(cluster, query).await,
-            };
-            match rows {
-                Ok(rows) => Ok(Answer::Memory(rows)),
-                Err(error) => Err(Box::pin(peek_failure(
-                    attempt.adapter,
-                    attempt.context,
-                    error,
-                    exec,
-                    point,
-                    as_of,
-                ))
-                .await),
-            }
+            Box::pin(async {
+                let imports = dataflow.indexes.keys().copied().collect();
+                let _waiting = attempt
+                    .activity()
+                    .waiting(Wait::Dataflow { cluster, imports });
+                let query = TransientQuery {
+                    dataflow: with_current_imports(dataflow, point.state.catalog()),
+                    ts: as_of.unwrap_or(point.ts),
+                    arity,
+                    bytes_max: answer_bytes_max(attempt.memory),
+                    catalog_version: point.state.catalog().version,
+                    relaxed: attempt.context.settings.relaxed_reads(),
+                };
+                let clusters = &attempt.adapter.clusters;
+                let rows = match &budget.recorder {
+                    Some(recorder) => {
+                        Box::pin(recorder.query(clusters, cluster, query, exec)).await
+                    }
+                    None => clusters.query(cluster, query).await,
+                };
+                match rows {
+                    Ok(rows) => Ok(Answer::Memory(rows)),
+                    Err(error) => Err(Box::pin(peek_failure(
+                        attempt.adapter,
+                        attempt.context,
+                        error,
+                        exec,
+                        point,
+                        as_of,
+                    ))
+                    .await),
+                }
+            })
+            .await
         }
     }
 }

@@ -406,7 +406,7 @@ impl Clusters {
                     format!("cluster {cluster} does not exist"),
                 ));
             }
-            if followed.changed().await.is_err() {
+            if Box::pin(followed.changed()).await.is_err() {
                 return Err(SqlError::shutdown());
             }
         }

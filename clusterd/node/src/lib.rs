@@ -12,6 +12,7 @@
 //! What this is not: no SQL and no sessions (crates `session` and `executor`), no listening sockets
 //! and no start-up (crate `server`).
 
+pub mod allocator;
 pub mod backup;
 pub mod env;
 pub mod fatal;

@@ -433,7 +433,7 @@ impl Lowering<'_> {
     }
 
     /// Arguments and keys are computed below, where the row is in hand anyway; the reduction then
-    /// reads plain columns.
+    /// reads plain columns, but for the FILTERs of DISTINCT aggregates.
     fn lower_reduce(
         &mut self,
         block: MirMfp,
@@ -447,6 +447,12 @@ impl Lowering<'_> {
             scalars: vec![],
             outputs: vec![],
         };
+        let (mut inner_block, inner) = MirMfp::extract(input);
+        // A FILTER hides the errors of an expression only within the same MFP.
+        let may_keep_filters = !inner_block
+            .scalars
+            .iter()
+            .any(ScalarExpr::contains_error_potential);
         let group_key: Vec<ScalarExpr> = group_key
             .into_iter()
             .map(|key| {
@@ -462,11 +468,14 @@ impl Lowering<'_> {
         let aggregates: Vec<AggregateExpr> = aggregates
             .into_iter()
             .map(|a| AggregateExpr {
-                expr: below.place(a.expr),
+                expr: if a.distinct && may_keep_filters {
+                    below.place_within_filter(a.expr)
+                } else {
+                    below.place(a.expr)
+                },
                 ..a
             })
             .collect();
-        let (mut inner_block, inner) = MirMfp::extract(input);
         inner_block.map(below.scalars);
         inner_block.project(&below.outputs);
         let node = self.lower_through(inner_block, inner)?;
@@ -505,6 +514,28 @@ struct ReduceInputColumns {
 }
 
 impl ReduceInputColumns {
+    /// As `place`, but a FILTER stays visible: DISTINCT aggregates that differ only in it share their values.
+    fn place_within_filter(&mut self, e: ScalarExpr) -> ScalarExpr {
+        let can_fail = e.contains_error_potential();
+        match e {
+            ScalarExpr::If {
+                mut cond,
+                then,
+                els,
+            } if els.as_literal() == Some(Datum::Null) && !can_fail => {
+                let places = BTreeMap::from_iter(
+                    cond.support()
+                        .into_iter()
+                        .map(|column| (column, self.place_column(column))),
+                );
+                cond.permute(&|column| places[&column]);
+                let then = Box::new(self.place(*then));
+                ScalarExpr::If { cond, then, els }
+            }
+            other => self.place(other),
+        }
+    }
+
     /// The expression over the reduction's input.
     fn place(&mut self, e: ScalarExpr) -> ScalarExpr {
         let column = match e {
@@ -518,14 +549,16 @@ impl ReduceInputColumns {
                 }
             },
         };
-        let place = self
-            .outputs
+        ScalarExpr::Column(self.place_column(column))
+    }
+
+    fn place_column(&mut self, column: usize) -> usize {
+        self.outputs
             .iter()
             .position(|o| *o == column)
             .unwrap_or_else(|| {
                 self.outputs.push(column);
                 self.outputs.len() - 1
-            });
-        ScalarExpr::Column(place)
+            })
     }
 }

@@ -115,6 +115,7 @@ pub fn current() -> Option<Arc<dyn Interrupt>> {
 }
 
 /// Begins to count anew: the next row.
+#[inline]
 pub(crate) fn begin() {
     STEPS.set(0);
 }

@@ -21,6 +21,7 @@ pub struct RowArena {
 
 impl RowArena {
     /// An empty arena. Allocates nothing until something is pushed.
+    #[inline]
     pub fn new() -> RowArena {
         RowArena::default()
     }
@@ -41,9 +42,9 @@ impl RowArena {
         }
         let chunk = chunks.last_mut().expect("a chunk was just ensured");
         let start = chunk.len();
-        chunk.extend_from_slice(bytes);
+        crate::short_bytes::append(chunk, bytes);
         let copied: *const [u8] = &chunk[start..];
-        // SAFETY: the chunk had the capacity, so `extend_from_slice` did not move its buffer, and
+        // SAFETY: the chunk had the capacity, so `append` did not move its buffer, and
         // no later push moves it either. Written bytes are never written again before `clear`,
         // which needs `&mut self` and hence the end of the returned borrow. Moving the `Vec` inside
         // the outer vector does not move its heap buffer.
@@ -142,7 +143,17 @@ impl RowArena {
 
     /// Frees everything pushed so far and keeps the last chunk for reuse, unless it was made for
     /// one large value.
+    #[inline(always)]
     pub fn clear(&mut self) {
+        match &mut self.chunks.get_mut()[..] {
+            [] => {}
+            [only] if only.capacity() <= CHUNK_BYTES_MAX => only.clear(),
+            _ => self.free_chunks(),
+        }
+    }
+
+    #[cold]
+    fn free_chunks(&mut self) {
         let chunks = self.chunks.get_mut();
         if let Some(mut last) = chunks.pop() {
             last.clear();

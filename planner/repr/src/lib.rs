@@ -62,7 +62,10 @@ pub use network::Network;
 pub use numeric::{Decimal, Numeric, NumericError};
 pub use order::{order_prefix, prefix_is_exact};
 pub use relation::{ColumnOrigin, ColumnType, RelationDesc};
-pub use row::{DatumIter, DatumSink, Row, RowList, RowPacker, RowRef, Selection, decode_columns};
+pub use row::{
+    BLOCK_ROWS, DatumIter, DatumSink, Row, RowBlock, RowList, RowPacker, RowRef, ScannedBlock,
+    Selection, decode_columns,
+};
 pub use time::{Date, DateField, Interval, PgTimestamp, Time, TimeError, TimeTz, TimeZone};
 pub use types::{
     CompositeType, EnumLabel, EnumType, IntervalFields, IntervalTypmod, NumericTypmod, SqlType,

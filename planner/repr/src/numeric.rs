@@ -167,6 +167,7 @@ impl Numeric {
         }
     }
 
+    #[inline]
     const fn finite_unchecked(mantissa: i128, scale: u16) -> Numeric {
         Numeric {
             high: (mantissa >> 64) as i64,
@@ -206,7 +207,25 @@ impl Numeric {
         (i128::from(self.high) << 64) | i128::from(self.low)
     }
 
+    /// The mantissa, if the number is finite and the mantissa has at most 64 bits.
+    #[inline(always)]
+    pub fn small_mantissa(&self) -> Option<i64> {
+        let low = self.low.cast_signed();
+        (self.is_finite() && self.high == low >> 63).then_some(low)
+    }
+
+    /// As [`Numeric::from_parts`], for a mantissa that cannot be too large.
+    #[inline(always)]
+    pub fn from_small(mantissa: i64, scale: u16) -> Option<Numeric> {
+        (scale <= SCALE_MAX).then_some(Numeric::from_packed(
+            mantissa >> 63,
+            mantissa.cast_unsigned(),
+            scale,
+        ))
+    }
+
     /// How many digits follow the point. Zero for NaN and the infinities.
+    #[inline]
     pub fn scale(&self) -> u16 {
         self.scale
     }
@@ -222,6 +241,7 @@ impl Numeric {
     }
 
     /// Whether this is a number.
+    #[inline]
     pub fn is_finite(&self) -> bool {
         self.kind == Kind::Finite
     }

@@ -28,7 +28,7 @@ use crate::error::ReprError;
 pub use iter::{DatumIter, DatumSink, decode_columns};
 pub use list::RowList;
 pub use pack::RowPacker;
-pub use select::Selection;
+pub use select::{BLOCK_ROWS, RowBlock, ScannedBlock, Selection};
 pub(crate) use validate::is_numeric;
 
 /// An owned row: 24 bytes, of which 23 hold short rows inline.
@@ -139,6 +139,7 @@ impl Row {
     }
 
     /// How many bytes this row occupies outside of its own 24.
+    #[inline]
     pub fn heap_bytes(&self) -> usize {
         if self.data.spilled() {
             self.data.capacity()
@@ -248,6 +249,7 @@ impl<'a> RowRef<'a> {
     }
 
     /// Whether the row has no columns.
+    #[inline]
     pub fn is_empty(self) -> bool {
         self.bytes.is_empty()
     }
@@ -322,7 +324,7 @@ impl Hash for Row {
 impl PartialEq for RowRef<'_> {
     #[inline]
     fn eq(&self, other: &Self) -> bool {
-        self.bytes == other.bytes
+        crate::short_bytes::are_equal(self.bytes, other.bytes)
     }
 }
 

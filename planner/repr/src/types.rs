@@ -265,7 +265,16 @@ impl SqlType {
     }
 
     fn info(&self) -> Option<&'static TypeInfo> {
-        TYPES.iter().find(|info| info.ty.same_base(self))
+        let base = match self {
+            SqlType::TimeDigits(_) => &SqlType::Time,
+            SqlType::IntervalOf(_) => &SqlType::Interval,
+            other => other,
+        };
+        // Every row description asks for this, and variants are quick to compare.
+        let variant = std::mem::discriminant(base);
+        TYPES
+            .iter()
+            .find(|info| std::mem::discriminant(&info.ty) == variant && info.ty.same_base(base))
     }
 
     fn listed(&self) -> &'static TypeInfo {

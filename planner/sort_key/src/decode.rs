@@ -7,7 +7,7 @@ use repr::{Date, Datum, PgTimestamp, RowPacker, Time, Uuid};
 
 /// Whether [`unpack_first`] restores this datum. The other types have equal values that are not
 /// identical, such as `1.0` and `1.00`, or their encoding omits a part, such as an enum's label.
-#[inline]
+#[inline(always)]
 pub fn is_decodable(datum: Datum<'_>) -> bool {
     match datum {
         Datum::Null
@@ -51,11 +51,11 @@ pub fn unpack_first<'k>(key: &'k [u8], out: &mut RowPacker) -> Option<&'k [u8]> 
     let is_signed = |zero: u8, bytes: u8| (zero - 1 - bytes..=zero + bytes).contains(&first);
     let is_unsigned = |zero: u8, bytes: u8| (zero..=zero + bytes).contains(&first);
     if is_signed(tag::INT64, 8) {
-        out.push_inline(Datum::Int64(take_signed(tag::INT64, first, body)?));
+        out.push_inline(&Datum::Int64(take_signed(tag::INT64, first, body)?));
     } else if is_signed(tag::INT32, 4) {
-        out.push_inline(Datum::Int32(take_signed(tag::INT32, first, body)? as i32));
+        out.push_inline(&Datum::Int32(take_signed(tag::INT32, first, body)? as i32));
     } else if first == tag::STRING {
-        out.push_inline(Datum::String(as_text(&take_bytes(body)?)?));
+        out.push_inline(&Datum::String(as_text(&take_bytes(body)?)?));
     } else if first == tag::BYTES {
         out.push(Datum::Bytes(&take_bytes(body)?));
     } else {

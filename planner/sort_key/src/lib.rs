@@ -40,7 +40,6 @@ pub const NULL: u8 = 0xFE;
 
 /// Appends the encoding of `datum`. Apart from growing `out`, only `citext` and numerics of more
 /// than 38 digits allocate.
-#[inline]
 pub fn push(datum: Datum<'_>, out: &mut Vec<u8>) {
     match datum {
         Datum::Null => out.push(NULL),
@@ -73,6 +72,33 @@ pub fn push(datum: Datum<'_>, out: &mut Vec<u8>) {
         Datum::TimeTz(v) => push_timetz(v, out),
         Datum::Citext(v) => push_citext(v, out),
     }
+}
+
+/// As [`push`], for hot loops: the most frequent types take no call.
+#[inline(always)]
+pub fn push_inline(datum: &Datum<'_>, out: &mut Vec<u8>) {
+    match *datum {
+        Datum::Int32(v) => push_signed(tag::INT32, v.into(), out),
+        Datum::Int64(v) => push_signed(tag::INT64, v, out),
+        Datum::Timestamp(v) => push_signed(tag::TIMESTAMP, v.0, out),
+        Datum::String(v) => push_bytes(tag::STRING, v.as_bytes(), out),
+        _ => push(*datum, out),
+    }
+}
+
+/// The encoding of an integer or a timestamp without a buffer: its tag, and a word of which so many low
+/// bytes follow, the most significant first.
+#[inline(always)]
+pub fn of_integer(datum: &Datum<'_>) -> Option<(u8, u64, u8)> {
+    let (zero_tag, value) = match *datum {
+        Datum::Int32(v) => (tag::INT32, v.into()),
+        Datum::Int64(v) => (tag::INT64, v),
+        Datum::Timestamp(v) => (tag::TIMESTAMP, v.0),
+        Datum::TimestampTz(v) => (tag::TIMESTAMP_TZ, v.0),
+        _ => return None,
+    };
+    let (tag, length) = primitive::signed_header(zero_tag, value);
+    Some((tag, value.cast_unsigned(), length))
 }
 
 /// The justified length, as days and remaining microseconds, because it can exceed 64 bits.

@@ -1,7 +1,7 @@
 //! Integers, floats and byte strings.
 
 use crate::tag;
-use repr::short_bytes::append;
+use repr::short_bytes::{append, append_tagged};
 use std::borrow::Cow;
 
 const TERMINATOR: u8 = 0x00;
@@ -16,8 +16,15 @@ pub fn push_unsigned(zero_tag: u8, value: u64, out: &mut Vec<u8>) {
 
 /// As [`push_unsigned`], but a negative value drops its leading `0xFF` bytes and has the tag
 /// `zero_tag - 1 - n`: the longer it is, the earlier it sorts.
-#[inline]
+#[inline(always)]
 pub fn push_signed(zero_tag: u8, value: i64, out: &mut Vec<u8>) {
+    let (tag, length) = signed_header(zero_tag, value);
+    push_low_bytes(tag, value.cast_unsigned(), length, out);
+}
+
+/// The tag, and the number of low bytes that follow it.
+#[inline(always)]
+pub fn signed_header(zero_tag: u8, value: i64) -> (u8, u8) {
     let bits = value.cast_unsigned();
     let length = significant_bytes(if value < 0 { !bits } else { bits });
     let tag = if value < 0 {
@@ -25,7 +32,7 @@ pub fn push_signed(zero_tag: u8, value: i64, out: &mut Vec<u8>) {
     } else {
         zero_tag + length
     };
-    push_low_bytes(tag, bits, length, out);
+    (tag, length)
 }
 
 #[inline]
@@ -33,16 +40,10 @@ fn significant_bytes(bits: u64) -> u8 {
     8 - (bits.leading_zeros() / 8) as u8
 }
 
-#[inline]
+#[inline(always)]
 fn push_low_bytes(tag: u8, bits: u64, length: u8, out: &mut Vec<u8>) {
-    // Appending a fixed size and truncating avoids a call to memcpy.
-    let unused = 8 - length;
-    out.push(tag);
-    append(
-        out,
-        &bits.unbounded_shl(8 * u32::from(unused)).to_be_bytes(),
-    );
-    out.truncate(out.len() - usize::from(unused));
+    let body = bits.wrapping_shl(8 * u32::from(8 - length)).to_be_bytes();
+    append_tagged(out, tag, body, length.into());
 }
 
 /// The IEEE 754 bits: inverted below zero, otherwise with the sign bit set, which also makes -0

@@ -328,10 +328,11 @@ impl Shard {
             .iter()
             .enumerate()
             .find_map(|(i, space)| Some((i, space, space.key(row)?)));
+        let hash = key.as_ref().map_or(0, |(.., key)| key.hash64());
         let in_batch = |batch: &Batch| match &key {
             Some((i, space, key)) => {
                 let mut same = batch
-                    .find_key(*i, space, key.as_ref(), key.hash64(), Timestamp::MAX)
+                    .find_key(*i, space, key.as_ref(), hash, Timestamp::MAX)
                     .filter(|r| batch.row(*r) == row);
                 same.next()
             }

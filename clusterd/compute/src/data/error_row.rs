@@ -3,7 +3,9 @@
 use repr::error::StoredError;
 use repr::{Datum, Row, RowRef, SqlError, SqlState};
 
-/// The error as a row of four text columns.
+pub const ARITY: usize = 4;
+
+/// The error as a row of [`ARITY`] text columns.
 pub fn to_row(error: &SqlError) -> Row {
     let error = StoredError::from(error.clone());
     Row::pack_slice(&[

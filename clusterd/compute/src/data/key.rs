@@ -14,7 +14,7 @@
 
 use crate::data::rows::Item;
 use compact_bytes::CompactBytes;
-use repr::{Datum, Row, RowPacker, RowRef};
+use repr::{Row, RowPacker, RowRef};
 use std::cmp::Ordering;
 
 /// The last byte of a key whose packed columns have this many bytes or more. Their length is in the
@@ -38,12 +38,15 @@ impl<'a> KeyRef<'a> {
     pub fn encode(columns: RowRef<'_>, out: &'a mut Vec<u8>) -> KeyRef<'a> {
         let start = out.len();
         let mut is_decodable = true;
-        let (mut datums, mut datum) = (columns.iter(), Datum::Null);
-        while datums.next_into(&mut datum) {
-            is_decodable &= sort_key::is_decodable(datum);
-            sort_key::push(datum, out);
-        }
+        columns.for_each_inline(
+            #[inline(always)]
+            |datum| {
+                is_decodable &= sort_key::is_decodable(datum);
+                sort_key::push_inline(&datum, out);
+            },
+        );
         if !is_decodable {
+            std::hint::cold_path();
             let merged = fault_injection::is("h90k").then(|| without_scales(columns));
             let columns = merged.as_ref().map_or(columns, Row::as_ref);
             out.extend_from_slice(columns.as_bytes());
@@ -164,6 +167,7 @@ impl Eq for Key {}
 #[cfg(test)]
 mod tests {
     use super::*;
+    use repr::Datum;
     use repr::Numeric;
 
     #[test]

@@ -13,6 +13,7 @@
 use crate::data::types::WideDiff;
 use differential_dataflow::consolidation::consolidate_slice;
 use repr::RowRef;
+use repr::short_bytes::append;
 use smallvec::SmallVec;
 
 /// A row with its multiplicity.
@@ -58,7 +59,11 @@ impl<'a> Entry<'a> {
 
     pub fn byte_len(&self) -> usize {
         let [row, children, count] = self.header();
-        let header = varint_len(row) + varint_len(children) + varint_len(count);
+        let header = if row | children | count < 0x80 {
+            3
+        } else {
+            varint_len(row) + varint_len(children) + varint_len(count)
+        };
         header + self.row.byte_len() + self.children.byte_len()
     }
 
@@ -70,8 +75,8 @@ impl<'a> Entry<'a> {
             }
             out.push(number as u8);
         }
-        out.extend_from_slice(self.row.as_bytes());
-        out.extend_from_slice(self.children.0);
+        append(out, self.row.as_bytes());
+        append(out, self.children.0);
     }
 }
 
@@ -124,6 +129,7 @@ impl<'a> List<'a> {
         self.0.is_empty()
     }
 
+    #[inline(always)]
     pub fn first(mut self) -> Option<Entry<'a>> {
         self.next()
     }
@@ -155,8 +161,17 @@ impl<'a> List<'a> {
         (self.before(rest), rest)
     }
 
+    /// The last entry, and the number of all.
+    pub fn last_and_len(mut self) -> Option<(Entry<'a>, usize)> {
+        let (mut last, mut len) = (self, 0);
+        while !self.is_empty() {
+            (last, self, len) = (self, self.tail(), len + 1);
+        }
+        Some((last.first()?, len))
+    }
+
     /// All entries but the first, which must exist.
-    #[inline]
+    #[inline(always)]
     pub fn tail(self) -> List<'a> {
         let (header, row, children, _) = self.header();
         List(&self.0[header + row + children..])
@@ -192,7 +207,7 @@ impl<'a> List<'a> {
 impl<'a> Iterator for List<'a> {
     type Item = Entry<'a>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Entry<'a>> {
         if self.is_empty() {
             return None;

@@ -135,7 +135,7 @@ impl Ends {
     }
 
     /// Start of the item at this index; for the index after the last item, its end.
-    #[inline]
+    #[inline(always)]
     pub fn start(&self, index: usize) -> usize {
         match (self, index) {
             (_, 0) => 0,
@@ -306,6 +306,16 @@ impl<I: Item> Container<I> {
         PrefixedBytes { prefix, bytes }
     }
 
+    /// Compares an item with the row. The end is greater than any row.
+    #[inline(always)]
+    pub fn compare_at(&self, index: usize, row: PrefixedBytes<'_>) -> Ordering {
+        if index < self.len() {
+            self.prefixed(index).compare(row)
+        } else {
+            Ordering::Greater
+        }
+    }
+
     /// The first index in a sorted range whose row is not less than this one, or the range's end.
     /// The nearer it is to the start, the faster it is found.
     #[inline]
@@ -393,7 +403,7 @@ impl<I: Item> BatchContainer for Container<I> {
         I::owned(item)
     }
 
-    #[inline]
+    #[inline(always)]
     fn push_ref(&mut self, item: I::Ref<'_>) {
         self.push_bytes(I::bytes(item));
     }

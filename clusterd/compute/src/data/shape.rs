@@ -18,7 +18,7 @@ pub const SHAPE: &str = "compute/shape";
 pub type Shares = Vec<(usize, Option<Vec<Row>>)>;
 
 impl Shape {
-    /// As in timely's exchange.
+    /// As in `operator::channel`.
     fn owner_of(self, key: RowRef<'_>) -> usize {
         (key_hash(key) % (self.processes * self.workers) as u64) as usize
     }
@@ -73,26 +73,5 @@ impl Shape {
 
 /// The hash that assigns keys to workers, for arrangements, joins and peeks alike.
 pub fn key_hash(key: RowRef<'_>) -> u64 {
-    use std::hash::{BuildHasher, BuildHasherDefault};
-    BuildHasherDefault::<PassHasher>::default().hash_one(key)
-}
-
-/// A hasher for rows that already carry their hash.
-#[derive(Default, Clone, Copy)]
-struct PassHasher(u64);
-
-impl std::hash::Hasher for PassHasher {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.0 = self.0.rotate_left(8) ^ u64::from(*byte);
-        }
-    }
-
-    fn write_u64(&mut self, hash: u64) {
-        self.0 = hash;
-    }
+    key.hash64()
 }

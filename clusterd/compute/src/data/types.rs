@@ -1,11 +1,11 @@
 //! The concrete types that all dataflows use.
 //!
-//! One data type (a packed [`Row`]), one time, one difference, one arrangement. Each further type
+//! One data type (a packed [`repr::Row`]), one time, one difference, one arrangement. Each further type
 //! through an arrangement or a join costs seconds of compile time, so new ones need a reason.
 //! Errors are rows too ([`crate::data::error_row`]).
 
 pub use crate::data::diff::WideDiff;
-use repr::Row;
+pub use crate::data::updates::{Append, Update, Updates};
 use timely::dataflow::{Scope, Stream};
 
 /// The timestamp of every dataflow.
@@ -14,18 +14,20 @@ use timely::dataflow::{Scope, Stream};
 /// total order of this type say so; the others only use this alias.
 pub type T = u64;
 
-/// A change of a collection.
-pub type Update = (Row, T, WideDiff);
-/// A change of a collection whose rows are split into key and value.
-pub type KeyedUpdate = ((Row, Row), T, WideDiff);
+/// An update that owns its key and its value.
+#[cfg(test)]
+pub type KeyedUpdate = ((repr::Row, repr::Row), T, WideDiff);
 
 pub type ScopeT<'s> = Scope<'s, T>;
 /// A collection of rows, as a stream of its changes.
-pub type Rows<'s> = Stream<'s, T, Vec<Update>>;
-pub type KeyedRows<'s> = Stream<'s, T, Vec<KeyedUpdate>>;
+pub type Rows<'s> = Stream<'s, T, Updates>;
 
 /// The sum of the differences.
+#[inline]
 pub fn total(updates: &[(T, WideDiff)]) -> WideDiff {
+    if let [(_, diff)] = updates {
+        return *diff;
+    }
     updates
         .iter()
         .fold(WideDiff::ZERO, |sum, (_, diff)| sum + *diff)

@@ -6,6 +6,7 @@
 //! last, and trailing zeros are not stored. Floats, intervals, bits, and numerics of any scale or
 //! of more than 38 digits have the sparse counters of [`plan::agg::Counter`].
 
+mod block;
 mod packed;
 
 use crate::data::diff::{plus, times};
@@ -99,6 +100,8 @@ pub struct AccumPlan {
     aggregates: Vec<Aggregate>,
     /// What a row changes, beside the number of rows.
     terms: Vec<Term>,
+    /// See [`AccumPlan::over_columns`].
+    always_null: Vec<usize>,
     slots: usize,
 }
 
@@ -175,6 +178,7 @@ impl AccumPlan {
             args: vec![],
             aggregates: vec![],
             terms: vec![],
+            always_null: vec![],
             slots: 1,
         };
         let args: Vec<usize> = aggregates.iter().map(|a| plan.arg(&a.expr)).collect();
@@ -275,9 +279,32 @@ impl AccumPlan {
         self.args.iter().map(|(expr, _)| expr)
     }
 
+    /// A plan that accumulates each argument from a column. `None` stands for NULL in every row, which
+    /// only [`AccumPlan::count_nulls`] counts.
+    pub fn over_columns(mut self, columns: &[Option<usize>]) -> AccumPlan {
+        self.terms.retain_mut(|term| match columns[term.arg] {
+            Some(column) => {
+                term.arg = column;
+                true
+            }
+            None => {
+                self.always_null.extend(term.nulls);
+                false
+            }
+        });
+        self
+    }
+
+    /// Must follow the last row that is accumulated.
+    pub fn count_nulls(&self, slots: &mut [i128]) {
+        self.always_null
+            .iter()
+            .for_each(|nulls| slots[*nulls] = slots[TOTAL]);
+    }
+
     /// Whether the number of rows is the only counter.
     pub fn counts_only_rows(&self) -> bool {
-        self.terms.is_empty()
+        self.terms.is_empty() && self.always_null.is_empty()
     }
 
     pub fn slots(&self) -> usize {
@@ -285,7 +312,7 @@ impl AccumPlan {
     }
 
     /// Adds a row `diff` times; `args` returns an argument by index.
-    #[inline]
+    #[inline(always)]
     pub fn accumulate<'v, 'a: 'v>(
         &self,
         args: impl Fn(usize) -> &'v Datum<'a>,
@@ -301,6 +328,15 @@ impl AccumPlan {
         };
         for term in &self.terms {
             let value = args(term.arg);
+            if let Some(nulls) = term.nulls.filter(|_| term.is_count) {
+                // Without a branch, which a FILTER would make unpredictable.
+                add(
+                    slots,
+                    nulls,
+                    (small_diff * i32::from(value.is_null())).into(),
+                );
+                continue;
+            }
             match term.small_amount(value) {
                 Some((slot, amount)) => {
                     add(slots, slot, i128::from(amount) * i128::from(small_diff));
@@ -309,7 +345,7 @@ impl AccumPlan {
                     .nulls
                     .into_iter()
                     .for_each(|nulls| add(slots, nulls, diff)),
-                None if term.is_count => {}
+
                 None => self.accumulate_any(term, value, diff, slots, sparse),
             }
         }
@@ -402,7 +438,7 @@ impl AccumPlan {
         let arena = RowArena::new();
         for (number, aggregate) in (0..).zip(&self.aggregates) {
             match self.finish_one(number, aggregate, accum, &arena) {
-                Ok(datum) => packer.push(datum),
+                Ok(datum) => packer.push_inline(&datum),
                 Err(error) if least.as_ref().is_none_or(|l| error < *l) => least = Some(error),
                 Err(_) => {}
             }
@@ -483,8 +519,8 @@ impl Term {
     fn small_amount(&self, value: &Datum<'_>) -> Option<(usize, i64)> {
         if let Datum::Numeric(value) = value {
             let (scale, low) = self.numeric?;
-            let mantissa = i64::try_from(u64::try_from(value.mantissa()).ok()?).ok()?;
-            return (value.is_finite() && value.scale() == scale).then_some((low, mantissa));
+            let mantissa = value.small_mantissa()?;
+            return (mantissa >= 0 && value.scale() == scale).then_some((low, mantissa));
         }
         match value {
             Datum::Int64(value) => Some((self.integer?, *value)),

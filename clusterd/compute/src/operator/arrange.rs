@@ -1,26 +1,24 @@
 //! Arrangements: rows split into key and value, sorted and shared.
 
-use super::exchange::Exchange;
 use super::merging::{Mergeable, merge, new_spine};
+use crate::data::error_row;
 use crate::data::key::Key;
-use crate::data::shape::key_hash;
 use crate::data::types::*;
+use crate::operator::channel::{self, Edge, KeyedRows};
 use crate::operator::inbox::Inbox;
 use crate::operator::keying::{Keying, key_rows};
-use crate::operator::ok_err::Changes;
+use crate::operator::outputs::Changes;
 use crate::operator::pieces::{BYTES_PER_ROW, ROWS_PER_PIECE, in_pieces};
 use crate::operator::row_mfp::RowMfp;
-use crate::pace::Stall;
-use crate::pace::{SchedulerHandle, Slice};
-use crate::trace::TraceBatch;
+use crate::operator::stateless::union;
+use crate::pace::{SchedulerHandle, Slice, Stall};
 use crate::trace::batcher::Batcher;
-use crate::trace::batches_of;
 use crate::trace::chunks::{Chunks, Selection};
 use crate::trace::exert::Urgency;
 use crate::trace::footprint::Footprint;
 use crate::trace::registry::TraceProgress;
 use crate::trace::resources::Resources;
-use crate::trace::{RowArranged, RowBatch, RowSpine};
+use crate::trace::{RowArranged, RowBatch, RowSpine, TraceBatch, batches_of};
 use differential_dataflow::operators::arrange::agent::trace_box::TraceBox;
 use differential_dataflow::operators::arrange::{Arranged, TraceAgent, TraceWriter};
 use differential_dataflow::trace::{Cursor, Navigable};
@@ -30,9 +28,7 @@ use repr::{Row, RowPacker, RowRef};
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use timely::container::CapacityContainerBuilder;
 use timely::dataflow::operators::Capability;
-use timely::dataflow::operators::generic::OutputBuilder;
 use timely::dataflow::operators::generic::builder_rc::OperatorBuilder;
 
 /// An arrangement available to operators of the dataflow.
@@ -59,15 +55,6 @@ impl<'s> Arrangement<'s> {
     }
 }
 
-/// An MFP whose output is these expressions.
-pub fn map_to(exprs: &[ScalarExpr], arity: usize) -> Mfp {
-    Mfp {
-        expressions: exprs.to_vec(),
-        projection: (arity..arity + exprs.len()).collect(),
-        ..Mfp::identity(arity)
-    }
-}
-
 /// Splits every row of a collection.
 pub fn split_rows<'s>(
     rows: Rows<'s>,
@@ -75,11 +62,20 @@ pub fn split_rows<'s>(
     skip_null_keys: bool,
     name: &str,
 ) -> (KeyedRows<'s>, Option<Rows<'s>>) {
-    let keying = Keying::arranged(
-        &Mfp::identity(split.permutation.len()),
-        split,
-        skip_null_keys,
-    );
+    let (keys, arity) = (split.key.len(), split.permutation.len());
+    if split
+        .key
+        .iter()
+        .map(ScalarExpr::as_column)
+        .eq((0..keys).map(Some))
+        && split.value.iter().copied().eq(keys..arity)
+    {
+        return (
+            vec![Edge::by_key(rows).keyed_by_prefix(keys, skip_null_keys)],
+            None,
+        );
+    }
+    let keying = Keying::arranged(&Mfp::identity(arity), split, skip_null_keys);
     let (mut keyed, errs) = key_rows(rows, keying, name);
     (keyed.remove(0), errs)
 }
@@ -90,31 +86,28 @@ pub fn arrange_keyed<'s>(
     footprint: &Footprint,
     name: &str,
 ) -> RowArranged<'s> {
-    arrange_at(keyed, None, footprint, name)
+    arrange_edges(keyed, false, footprint, name)
 }
 
-/// Arranges each key on its owner; or all rows on one worker, where they stay in memory.
-fn arrange_at<'s>(
+fn arrange_edges<'s>(
     keyed: KeyedRows<'s>,
-    worker: Option<u64>,
+    stays_in_memory: bool,
     footprint: &Footprint,
     name: &str,
 ) -> RowArranged<'s> {
-    let exchange = Exchange(move |update: &KeyedUpdate| {
-        worker.unwrap_or_else(|| key_hash(update.0.0.as_ref()))
-    });
-    let scope = keyed.scope();
+    let scope = keyed[0].scope();
     let mut builder = OperatorBuilder::new(format!("Arrange {name}"), scope);
     let info = builder.operator_info();
-    let mut input = builder.new_input(keyed, exchange);
-    let (output, stream) = builder.new_output();
-    let mut output = OutputBuilder::<T, CapacityContainerBuilder<Vec<TraceBatch>>>::from(output);
+    let mut input = channel::new_input(&mut builder, keyed);
+    let (mut output, stream) = builder.new_output();
+
     let activator = scope.activator_for(Rc::clone(&info.address));
     let scheduler = SchedulerHandle::new(&info.address, activator);
     let merges = scheduler.background();
-    let resources = match worker {
-        Some(_) => Resources::in_memory(footprint),
-        None => Resources::new(footprint, scope, &info.address),
+    let resources = if stays_in_memory {
+        Resources::in_memory(footprint)
+    } else {
+        Resources::new(footprint, scope, &info.address)
     };
     let spine = new_spine(scope, &info.address, &resources);
     let (reader, mut writer) = TraceAgent::new(spine, info, None);
@@ -140,14 +133,16 @@ fn arrange_at<'s>(
         move |frontiers| {
             arranging.inbox.receive(&mut input);
             let frontier = frontiers[0].frontier().first().map(|time| start.max(*time));
-            let mut output = output.activate();
+
             let mut slice = scheduler.begin();
             let is_behind = arranging.resume_work(frontier, &mut slice, |capability, batch| {
-                output.session(capability).give(batch);
+                output.activate().give(capability, &mut vec![batch]);
             });
             scheduler.end(is_behind);
             merge(&mut arranging, &merges, is_behind);
-            arranging.batcher.account_memory(arranging.inbox.len());
+            arranging
+                .batcher
+                .account_memory(arranging.inbox.heap_bytes());
             // A trace whose input has ended still needs its operator to leave memory, or to return.
             resources.may_move_state() && arranging.trace.strong_count() > 0
         }
@@ -160,7 +155,7 @@ fn arrange_at<'s>(
 
 /// Turns updates into the batches of a trace.
 struct Arranging {
-    inbox: Inbox<Vec<KeyedUpdate>>,
+    inbox: Inbox<Updates>,
     batcher: Batcher,
     trace: Weak<RefCell<TraceBox<RowSpine>>>,
     writer: TraceWriter<RowSpine>,
@@ -195,7 +190,7 @@ impl Arranging {
                 {
                     self.held = Some(capability.retain(0));
                 }
-                self.batcher.push(updates);
+                self.batcher.append(updates);
             }
         }
         while self.batcher.is_sealing() || self.upper != frontier {
@@ -258,21 +253,22 @@ pub fn arrange<'s>(
     )
 }
 
-/// Arranges errors on each worker: the key is the error, the value is empty.
-pub fn arrange_errors<'s>(errs: Rows<'s>, footprint: &Footprint, name: &str) -> RowArranged<'s> {
-    let split = KeyValPermutation {
-        key: error_columns(),
-        value: vec![],
-        permutation: vec![0, 1, 2, 3],
-    };
-    let name = format!("{name} errors");
-    let (keyed, _) = split_rows(errs, &split, false, &name);
-    let here = keyed.scope().index() as u64;
-    arrange_at(keyed, Some(here), footprint, &name)
-}
-
-fn error_columns() -> Vec<ScalarExpr> {
-    (0..4).map(ScalarExpr::Column).collect()
+/// Arranges all errors on every worker, so that a lookup of one key on one worker finds them. The key
+/// is the error, and the value is empty.
+pub fn arrange_errors<'s>(
+    scope: ScopeT<'s>,
+    mut errs: Vec<Rows<'s>>,
+    footprint: &Footprint,
+    name: &str,
+) -> RowArranged<'s> {
+    if errs.is_empty() || scope.peers() > 1 {
+        errs = vec![union(scope, errs)];
+    }
+    let edges = errs
+        .iter()
+        .flat_map(|errs| (0..scope.peers()).map(|worker| Edge::to_worker(errs.clone(), worker)));
+    let keyed = edges.map(|edge| edge.keyed_by_prefix(error_row::ARITY, false));
+    arrange_edges(keyed.collect(), true, footprint, &format!("{name} errors"))
 }
 
 /// Applies an MFP to the arranged rows and returns them as a collection; with `lookup`, only rows
@@ -282,7 +278,7 @@ pub fn flatten<'s>(
     mfp: &Mfp,
     lookup: Option<&[Row]>,
     name: &str,
-) -> (Rows<'s>, Rows<'s>) {
+) -> (Rows<'s>, Option<Rows<'s>>) {
     let mut flattening = Flattening {
         mfp: arrangement.compile(mfp),
         advance: arrangement.advance,
@@ -301,9 +297,11 @@ pub fn flatten<'s>(
         Reading::new(Chunks::new(batches, selection, resources))
     };
     let stream = arrangement.arranged.stream.clone();
-    in_pieces(stream, name, begin, move |reading, out| {
+    let can_fail = flattening.mfp.can_fail();
+    let (rows, errs) = in_pieces(stream, name, begin, move |reading, out| {
         reading.resume_work(&mut flattening, out)
-    })
+    });
+    (rows, can_fail.then_some(errs))
 }
 
 /// How arranged rows are transformed.
@@ -406,7 +404,7 @@ fn flatten_value(
     out: &mut Changes,
 ) -> usize {
     let Flattening { mfp, advance, .. } = flattening;
-    let parts = [key, cursor.val(batch)];
+    let (parts, before) = ([key, cursor.val(batch)], out.oks.byte_len());
     // Differences at times that are advanced to the same one are added up, so that all history
     // before `advance` costs one evaluation.
     let mut advanced = WideDiff::ZERO;
@@ -424,6 +422,5 @@ fn flatten_value(
         }
     });
     cursor.step_val(batch);
-    let last = out.oks.last();
-    1 + last.map_or(0, |(row, _, _)| row.byte_len() / BYTES_PER_ROW)
+    1 + (out.oks.byte_len() - before) / BYTES_PER_ROW
 }

@@ -8,12 +8,12 @@
 use super::activity::TablesUpper;
 use super::floor::Floor;
 use super::inbox::Inbox;
-use super::ok_err::CONTAINER_LEN;
 use super::state_trace::StateTrace;
 use crate::data::key::Key;
 use crate::data::rows::Item;
-use crate::data::types::total;
-use crate::data::types::{Rows, T, Update, WideDiff};
+use crate::data::types::{Append, Rows, T, Update, Updates, WideDiff, total};
+use crate::data::updates::MESSAGE_UPDATES;
+use crate::operator::channel;
 use crate::pace::{SchedulerHandle, Slice, Stall};
 use crate::trace::batcher::Batcher;
 use crate::trace::chunks::Selection;
@@ -24,7 +24,6 @@ use crate::trace::resources::Resources;
 use repr::{Datum, Row, RowPacker};
 use std::rc::Rc;
 use timely::container::NoopBuilder;
-use timely::dataflow::channels::pact::Pipeline;
 use timely::dataflow::operators::Capability;
 use timely::dataflow::operators::generic::Operator;
 
@@ -32,8 +31,8 @@ use timely::dataflow::operators::generic::Operator;
 /// dataflow is dropped, waiting updates are discarded.
 pub fn delay<'s>(rows: Rows<'s>, tables_upper: TablesUpper, footprint: &Footprint) -> Rows<'s> {
     let scope = rows.scope();
-    rows.unary_frontier::<NoopBuilder<Vec<Update>>, _, _, _>(
-        Pipeline,
+    rows.unary_frontier::<NoopBuilder<Updates>, _, _, _>(
+        channel::local(),
         "TemporalDelay",
         move |capability, info| {
             let scheduler =
@@ -55,7 +54,7 @@ pub fn delay<'s>(rows: Rows<'s>, tables_upper: TablesUpper, footprint: &Footprin
             };
             move |(input, frontier), output| {
                 delay.inbox.receive(input);
-                let mut send = |capability: &Capability<T>, mut updates: Vec<Update>| {
+                let mut send = |capability: &Capability<T>, mut updates: Updates| {
                     output
                         .session_with_builder(capability)
                         .give_container(&mut updates);
@@ -73,7 +72,7 @@ pub fn delay<'s>(rows: Rows<'s>, tables_upper: TablesUpper, footprint: &Footprin
                 let is_behind = progress == Err(Stall::OutOfTime);
                 scheduler.end(is_behind);
                 delay.downgrade();
-                delay.batcher.account_memory(delay.inbox.len());
+                delay.batcher.account_memory(delay.inbox.heap_bytes());
                 delay.trace.merge(is_behind);
             }
         },
@@ -81,7 +80,7 @@ pub fn delay<'s>(rows: Rows<'s>, tables_upper: TablesUpper, footprint: &Footprin
 }
 
 struct Delay {
-    inbox: Inbox<Vec<Update>>,
+    inbox: Inbox<Updates>,
     tables_upper: TablesUpper,
     registry: Rc<TraceRegistry>,
     /// Changes of the trace. Their times only count its batches.
@@ -98,7 +97,7 @@ struct Delay {
     held: Option<Capability<T>>,
 }
 
-type Sender<'a> = &'a mut dyn FnMut(&Capability<T>, Vec<Update>);
+type Sender<'a> = &'a mut dyn FnMut(&Capability<T>, Updates);
 
 impl Delay {
     fn resume_work(
@@ -120,7 +119,7 @@ impl Delay {
                 self.trace.insert(self.batcher.resume_work(slice)?);
             } else if let Some(from) = self.next_due.filter(|due| is_before(*due, self.upper)) {
                 slice.next_piece()?;
-                let mut due = vec![];
+                let mut due = Updates::default();
                 let progress = self.take_due(from, &mut due);
                 send(self.held.as_ref().expect("held while updates wait"), due);
                 progress?;
@@ -139,7 +138,7 @@ impl Delay {
     }
 
     fn take_message(&mut self, send: Sender<'_>) {
-        let Some((capability, mut updates)) = self.inbox.next() else {
+        let Some((capability, updates)) = self.inbox.next() else {
             return;
         };
         let capability = capability.retain(0);
@@ -153,12 +152,22 @@ impl Delay {
             upper.saturating_sub(1).max(*capability.time()),
             self.batcher.upper(),
         );
-        let later = updates.extract_if(.., |(_, due, _)| *due > now);
-        self.batcher.push(later.map(|(row, due, diff)| {
-            self.unsealed_due = earlier(self.unsealed_due, Some(due));
-            ((key_of(due), row), batch, diff)
-        }));
-        send(&capability, updates);
+        let (mut present, mut later) = (Updates::default(), Updates::default());
+        for update in updates.iter() {
+            if update.time > now {
+                self.unsealed_due = earlier(self.unsealed_due, Some(update.time));
+                later.push_with(
+                    |key| key.append_datum(&Datum::MzTimestamp(update.time)),
+                    |value| value.append_row(update.value),
+                    batch,
+                    update.diff,
+                );
+            } else {
+                present.push(update);
+            }
+        }
+        self.batcher.append(later);
+        send(&capability, present);
         if self
             .held
             .as_ref()
@@ -169,11 +178,11 @@ impl Delay {
     }
 
     /// Moves some of the updates that are due at `from` or later from the trace to `out`.
-    fn take_due(&mut self, from: T, out: &mut Vec<Update>) -> Result<(), Stall> {
+    fn take_due(&mut self, from: T, out: &mut Updates) -> Result<(), Stall> {
         let from = Key::new(key_of(from).as_ref(), &mut vec![]);
         let open = || self.trace.read(|| Selection::From(from.clone()));
         let reader = self.reader.get_or_insert_with(open);
-        let (mut steps, mut packer) = (CONTAINER_LEN, RowPacker::new());
+        let (mut steps, mut packer) = (MESSAGE_UPDATES, RowPacker::new());
         // After a long pause, each of many rows would otherwise have a time of its own.
         let floor = self.floor.get();
         while steps > 0 {
@@ -192,10 +201,14 @@ impl Delay {
             reader.read(key.as_ref(), &mut steps, |row, updates| {
                 let diff = total(updates);
                 if diff != WideDiff::ZERO {
-                    out.push((row.to_row(), due.max(floor), diff));
+                    out.push_row(row, due.max(floor), diff);
                     let batch = self.batcher.upper();
-                    self.batcher
-                        .push([((key_of(due), row.to_row()), batch, -diff)]);
+                    self.batcher.push(Update {
+                        key: packer.as_row_ref(),
+                        value: row,
+                        time: batch,
+                        diff: -diff,
+                    });
                 }
             })?;
         }

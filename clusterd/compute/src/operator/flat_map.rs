@@ -1,14 +1,16 @@
 //! Table functions, applied to every row.
 
 use crate::data::types::*;
-use crate::operator::ok_err::Changes;
+use crate::data::updates::UpdateReader;
+use crate::operator::outputs::Changes;
 use crate::operator::pieces::{BYTES_PER_ROW, ROWS_PER_PIECE, in_pieces};
 use crate::operator::reduce::compose;
 use crate::operator::row_mfp::RowMfp;
 use plan::scalar::EvalCtx;
 use plan::table_func::TableRows;
 use plan::{Mfp, ScalarExpr, TableFunc, guarded};
-use repr::{Datum, Row, SqlError, SqlState};
+use repr::{Datum, RowRef, SqlError, SqlState};
+use smallvec::SmallVec;
 
 /// Maximum number of rows that one call may return.
 const ROWS_PER_CALL_MAX: usize = 10_000_000;
@@ -40,22 +42,21 @@ pub struct Calls {
 
 /// Input rows for which the function is called one after another.
 pub struct Work {
-    updates: std::vec::IntoIter<Update>,
+    updates: UpdateReader,
     call: Option<Call>,
 }
 
 impl Work {
-    pub fn new(updates: Vec<Update>) -> Work {
+    pub fn new(updates: Updates) -> Work {
         Work {
-            updates: updates.into_iter(),
+            updates: UpdateReader::new(updates),
             call: None,
         }
     }
 }
 
-/// A call that still returns rows.
+/// The call for the update that was read last, while it still returns rows.
 struct Call {
-    update: Update,
     added: TableRows,
     rows: usize,
 }
@@ -77,56 +78,55 @@ impl Calls {
         let mut left = ROWS_PER_PIECE;
         while left > 0 && !out.ends_piece() {
             if let Some(call) = &mut work.call {
-                if !self.resume_call(call, &mut left, out) {
+                if !self.resume_call(call, work.updates.last_read(), &mut left, out) {
                     work.call = None;
                 }
                 continue;
             }
-            let Some(update) = work.updates.next() else {
+            let Some(update) = work.updates.read() else {
                 return (left < ROWS_PER_PIECE).then_some(ROWS_PER_PIECE - left);
             };
             left -= 1;
-            match self.begin(&update) {
-                Ok(added) => {
-                    work.call = Some(Call {
-                        update,
-                        added,
-                        rows: 0,
-                    })
-                }
-                Err(error) => out.push_err(&error, update.1, update.2),
+            match self.begin(update.value) {
+                Ok(added) => work.call = Some(Call { added, rows: 0 }),
+                Err(error) => out.push_err(&error, update.time, update.diff),
             }
         }
         Some(ROWS_PER_PIECE - left)
     }
 
     /// Produces rows of one call; returns false at the end.
-    fn resume_call(&mut self, call: &mut Call, left: &mut usize, out: &mut Changes) -> bool {
-        let (row, time, diff) = &call.update;
+    fn resume_call(
+        &mut self,
+        call: &mut Call,
+        update: Update<'_>,
+        left: &mut usize,
+        out: &mut Changes,
+    ) -> bool {
         while *left > 0 && !out.ends_piece() {
             let Some((added, times)) = call.added.next() else {
                 return false;
             };
             if call.rows == ROWS_PER_CALL_MAX {
-                out.push_err(&too_many_rows(), *time, *diff);
+                out.push_err(&too_many_rows(), update.time, update.diff);
                 return false;
             }
             call.rows += 1;
-            *left -= 1;
-            let diff = *diff * times.into();
-            let before = out.oks.len();
-            self.mfp
-                .apply(&[row.as_ref(), added.as_ref()], *time, diff, out);
-            if let Some((row, _, _)) = out.oks.get(before) {
-                *left = left.saturating_sub(row.byte_len() / BYTES_PER_ROW);
-            }
+            let bytes = self.mfp.apply(
+                &[update.value, added.as_ref()],
+                update.time,
+                update.diff * times.into(),
+                out,
+            );
+            *left = left.saturating_sub(1 + bytes / BYTES_PER_ROW);
         }
         true
     }
 
-    fn begin(&mut self, (row, _, _): &Update) -> Result<TableRows, SqlError> {
-        let added = self.arguments.view(&[Row::as_ref(row)], |args| {
-            let args: Vec<Datum<'_>> = (0..args.arity()).map(|i| *args.value(i)).collect();
+    fn begin(&mut self, row: RowRef<'_>) -> Result<TableRows, SqlError> {
+        let added = self.arguments.view(&[row], |args| {
+            let args: SmallVec<[Datum<'_>; 4]> =
+                (0..args.arity()).map(|i| *args.value(i)).collect();
             guarded(|| self.func.eval(&self.ctx, &args))
         })?;
         added.unwrap_or_else(|| Ok(Box::new(std::iter::empty())))
@@ -144,10 +144,10 @@ fn too_many_rows() -> SqlError {
 mod tests {
     use super::*;
     use crate::operator::pieces::ROWS_PER_ACTIVATION;
-    use repr::SqlType;
+    use repr::{Row, SqlType};
     use std::cell::Cell;
     use std::rc::Rc;
-    use timely::dataflow::operators::{Input, Inspect};
+    use timely::dataflow::operators::{Input, InspectCore};
 
     #[test]
     fn a_turn_makes_few_rows_if_they_are_wide() {
@@ -158,16 +158,20 @@ mod tests {
             let made = Rc::new(Cell::new(0));
             let count = Rc::clone(&made);
             let mut input = worker.dataflow::<T, _, _>(|scope| {
-                let (input, rows) = scope.new_input::<Vec<Update>>();
+                let (input, rows) = scope.new_input::<Updates>();
                 let args = [int(1), int(ROWS)];
                 let func = TableFunc::GenerateSeriesInt64;
                 let mfp = Mfp::identity(2);
                 let (rows, _) = flat_map(rows, &func, &args, &mfp, "wide");
-                rows.inspect(move |(row, _, _)| count.set(count.get() + row.byte_len()));
+                rows.inspect_container(move |event| {
+                    count.set(count.get() + event.map_or(0, |(_, updates)| updates.byte_len()))
+                });
                 input
             });
             let text = "x".repeat(WIDTH);
-            input.send((Row::pack_slice(&[Datum::String(&text)]), 0, WideDiff::ONE));
+            let mut message = Updates::default();
+            message.push_row(Row::pack([Datum::String(&text)]).as_ref(), 0, WideDiff::ONE);
+            input.send_batch(&mut message);
             input.close();
             let mut scheduler = vec![];
             while worker.step() {

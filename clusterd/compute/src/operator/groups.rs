@@ -20,13 +20,12 @@ mod pass;
 mod refill;
 mod table;
 
-use super::exchange::Exchange;
 use super::floor::Floor;
-use super::ok_err::{Changes, demux};
 use super::sorted_input::SortedInput;
 use super::state_trace::StateTrace;
-use crate::data::shape::key_hash;
 use crate::data::types::*;
+use crate::operator::channel::{self, KeyedRows};
+use crate::operator::outputs::{Capabilities, Changes, Outputs};
 use crate::pace::{SchedulerHandle, Slice, Stall};
 use crate::trace::batch::NewCombiner;
 use crate::trace::batcher::Batcher;
@@ -38,9 +37,7 @@ pub use head::Head;
 use pass::Pass;
 use repr::{Row, RowRef};
 use std::rc::Rc;
-use timely::container::NoopBuilder;
-use timely::dataflow::operators::Capability;
-use timely::dataflow::operators::generic::Operator;
+use timely::dataflow::operators::generic::builder_rc::OperatorBuilder;
 
 /// The state of a group and how it changes. The output must follow from the group's rows alone.
 pub trait GroupLogic: 'static {
@@ -126,57 +123,45 @@ pub fn maintain<'s, L: GroupLogic>(
     footprint: &Footprint,
     name: &str,
 ) -> (Rows<'s>, Rows<'s>) {
-    let scope = stream.scope();
-    let exchange = Exchange(hash_of_update);
-    let changes =
-        stream.unary_frontier::<NoopBuilder<Changes>, _, _, _>(exchange, name, move |_, info| {
-            let scheduler =
-                SchedulerHandle::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
-            let resources = Resources::new(footprint, scope, &info.address);
-            let trace = StateTrace::new(scope, &info.address, &scheduler, &resources);
-            let mut operator = GroupOperator {
-                input: SortedInput::new(trace.new_batcher().with_combiner(logic.combiner())),
-                groups: Groups {
-                    summaries: logic.combiner().map(|_| trace.new_batcher()),
-                    logic,
-                    trace,
-                    cache: GroupCache::new(&resources),
-                },
-                current: None,
-                floor: Floor::building(),
-                resources,
-            };
-            move |(input, frontier), output| {
-                operator.input.inbox().receive(input);
-                let frontier = frontier.frontier().first().copied();
-                let progress = operator.resume_work(
-                    frontier,
-                    &mut scheduler.begin(),
-                    |capability, mut changes| {
-                        output
-                            .session_with_builder(capability)
-                            .give_container(&mut changes);
-                    },
-                );
-                let is_behind = progress == Err(Stall::OutOfTime);
-                scheduler.end(is_behind);
-                operator.account_memory();
-                operator.groups.trace.merge(is_behind);
-            }
-        });
-    demux(changes, name)
-}
-
-/// Not a closure, of which each logic would get its own copy of the exchange.
-fn hash_of_update(((key, _), _, _): &KeyedUpdate) -> u64 {
-    key_hash(key.as_ref())
+    let scope = stream[0].scope();
+    let mut builder = OperatorBuilder::new(name.to_owned(), scope);
+    let address = builder.operator_info().address;
+    let mut input = channel::new_input(&mut builder, stream);
+    let (mut outputs, rows, errs) = Outputs::new(&mut builder);
+    let scheduler = SchedulerHandle::new(&address, scope.activator_for(Rc::clone(&address)));
+    let resources = Resources::new(footprint, scope, &address);
+    let trace = StateTrace::new(scope, &address, &scheduler, &resources);
+    let mut operator = GroupOperator {
+        input: SortedInput::new(trace.new_batcher().with_combiner(logic.combiner())),
+        groups: Groups {
+            summaries: logic.combiner().map(|_| trace.new_batcher()),
+            logic,
+            trace,
+            cache: GroupCache::new(&resources),
+        },
+        current: None,
+        floor: Floor::building(),
+        resources,
+    };
+    builder.build(move |_| {
+        move |frontiers| {
+            operator.input.inbox().receive(&mut input);
+            let frontier = frontiers[0].frontier().first().copied();
+            let progress = operator.resume_work(frontier, &mut scheduler.begin(), &mut outputs);
+            let is_behind = progress == Err(Stall::OutOfTime);
+            scheduler.end(is_behind);
+            operator.account_memory();
+            operator.groups.trace.merge(is_behind);
+        }
+    });
+    (rows, errs)
 }
 
 struct GroupOperator<L: GroupLogic> {
     input: SortedInput,
     groups: Groups<L>,
     /// The batch of changes that is being applied.
-    current: Option<(Capability<T>, Pass<L>)>,
+    current: Option<(Capabilities, Pass<L>)>,
     floor: Floor,
     resources: Resources,
 }
@@ -195,7 +180,7 @@ impl<L: GroupLogic> GroupOperator<L> {
         &mut self,
         frontier: Option<T>,
         slice: &mut Slice<'_>,
-        mut send: impl FnMut(&Capability<T>, Changes),
+        outputs: &mut Outputs,
     ) -> Result<(), Stall> {
         if self.resources.is_dropped() {
             self.input.discard();
@@ -211,8 +196,10 @@ impl<L: GroupLogic> GroupOperator<L> {
                     .next_piece()
                     .and_then(|()| pass.resume_work(&mut self.groups, self.floor.get(), &mut out));
             }
-            send(capability, out);
-            capability.downgrade(&pass.earliest().max(*capability.time()));
+            outputs.send(capability, out);
+            if is_done != Ok(true) {
+                capability.downgrade(&pass.earliest().max(*capability.time()));
+            }
             if is_done? {
                 let batch = pass.batch();
                 match &mut self.groups.summaries {
@@ -238,11 +225,11 @@ impl<L: GroupLogic> GroupOperator<L> {
             .into_iter()
             .chain(self.input.later_large_time(floor))
             .min();
-        let Some((capability, batch)) = self.input.next_batch(upper, slice)? else {
+        let Some((capability, first, batch)) = self.input.next_batch(upper, slice)? else {
             self.groups.trace.advance_to(upper);
             return Ok(false);
         };
-        let times = *capability.time()..=batch.upper().first().map_or(T::MAX, |upper| upper - 1);
+        let times = first..=batch.upper().first().map_or(T::MAX, |upper| upper - 1);
         self.current = Some((capability, Pass::new(batch, times, &self.resources)));
         Ok(true)
     }
@@ -269,9 +256,10 @@ impl<L: GroupLogic> GroupOperator<L> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::operator::stateless::map_messages;
     use std::cell::RefCell;
     use std::rc::Rc;
-    use timely::dataflow::operators::{Input, Inspect, Probe};
+    use timely::dataflow::operators::{Input, InspectCore, Probe};
 
     /// Emits the sum of a group as a difference whenever output is requested.
     struct Sum;
@@ -284,7 +272,7 @@ mod tests {
         }
 
         fn emit(&mut self, _: &Row, state: &mut i64, time: T, out: &mut Changes) {
-            out.oks.push((Row::empty(), time, (*state).into()));
+            out.oks.push_row(RowRef::default(), time, (*state).into());
         }
 
         fn is_removable(state: &i64) -> bool {
@@ -292,24 +280,47 @@ mod tests {
         }
     }
 
+    fn message(time: T, diff: i64) -> Updates {
+        Updates::from_iter([Update::new(
+            &Row::empty(),
+            RowRef::default(),
+            time,
+            diff.into(),
+        )])
+    }
+
     #[test]
     fn updates_at_the_frontier_are_not_emitted_at_an_earlier_time() {
         let emitted = timely::execute_directly(|worker| {
             let emitted = Rc::new(RefCell::new(vec![]));
             let seen = Rc::clone(&emitted);
-            let see = move |(_, time, sum): &Update| seen.borrow_mut().push((*time, sum.get()));
+            let see = move |event: Result<(&T, &Updates), &[T]>| {
+                seen.borrow_mut().extend(
+                    event
+                        .iter()
+                        .flat_map(|(_, updates)| updates.iter())
+                        .map(|update| (update.time, update.diff.get())),
+                )
+            };
             let (mut input, probe) = worker.dataflow::<T, _, _>(|scope| {
-                let (input, stream) = scope.new_input::<Vec<KeyedUpdate>>();
-                let (rows, _) = maintain(stream, Sum, &Footprint::default(), "sums");
-                (input, rows.inspect(see).probe().0)
+                let (input, stream) = scope.new_input::<Updates>();
+                let (rows, _) = maintain(
+                    vec![channel::Edge::by_key(map_messages(
+                        stream,
+                        "input",
+                        |same| same,
+                    ))],
+                    Sum,
+                    &Footprint::default(),
+                    "sums",
+                );
+                (input, rows.inspect_container(see).probe().0)
             });
             // The first update waits for the frontier; by then the second one has arrived, too.
-            input.send((Default::default(), 5, 1.into()));
-            input.flush();
+            input.send_batch(&mut message(5, 1));
             worker.step();
             input.advance_to(6);
-            input.send((Default::default(), 6, 1.into()));
-            input.flush();
+            input.send_batch(&mut message(6, 1));
             worker.step();
             input.advance_to(7);
             worker.step_while(|| probe.less_than(&7));
@@ -323,21 +334,36 @@ mod tests {
         let emitted = timely::execute_directly(|worker| {
             let emitted = Rc::new(RefCell::new(vec![]));
             let seen = Rc::clone(&emitted);
-            let see = move |(_, time, sum): &Update| seen.borrow_mut().push((*time, sum.get()));
+            let see = move |event: Result<(&T, &Updates), &[T]>| {
+                seen.borrow_mut().extend(
+                    event
+                        .iter()
+                        .flat_map(|(_, updates)| updates.iter())
+                        .map(|update| (update.time, update.diff.get())),
+                )
+            };
             let (mut input, probe) = worker.dataflow::<T, _, _>(|scope| {
-                let (input, stream) = scope.new_input::<Vec<KeyedUpdate>>();
-                let (rows, _) = maintain(stream, Sum, &Footprint::default(), "sums");
-                (input, rows.inspect(see).probe().0)
+                let (input, stream) = scope.new_input::<Updates>();
+                let (rows, _) = maintain(
+                    vec![channel::Edge::by_key(map_messages(
+                        stream,
+                        "input",
+                        |same| same,
+                    ))],
+                    Sum,
+                    &Footprint::default(),
+                    "sums",
+                );
+                (input, rows.inspect_container(see).probe().0)
             });
             // The first update arrives while the frontier is below its time, the second when the
             // frontier has reached it.
-            input.send((Default::default(), 5, 1.into()));
-            input.flush();
+            input.send_batch(&mut message(5, 1));
             worker.step();
             input.advance_to(5);
             worker.step();
-            input.send((Default::default(), 5, 2.into()));
-            input.send((Default::default(), 6, 1.into()));
+            input.send_batch(&mut message(5, 2));
+            input.send_batch(&mut message(6, 1));
             input.advance_to(7);
             worker.step_while(|| probe.less_than(&7));
             emitted.take()

@@ -19,12 +19,11 @@
 //! columns that the view needs, so the two halves of an update of another column cancel.
 
 use super::arrange::Arrangement;
-use super::exchange::Exchange;
-use super::ok_err::{Changes, demux};
 use super::row_mfp::RowMfp;
 use super::sorted_input::SortedInput;
-use crate::data::shape::key_hash;
 use crate::data::types::*;
+use crate::operator::channel::{self, KeyedRows};
+use crate::operator::outputs::{Capabilities, Changes, Outputs};
 use crate::pace::{SchedulerHandle, Slice, Stall};
 use crate::trace::batch::SortedCursor;
 use crate::trace::batcher::Batcher;
@@ -36,10 +35,7 @@ use differential_dataflow::trace::cursor::{CursorList, cursor_list};
 use differential_dataflow::trace::{Cursor, Navigable, TraceReader};
 use repr::RowPacker;
 use std::rc::Rc;
-use timely::container::NoopBuilder;
-use timely::dataflow::channels::pact::Pipeline;
-use timely::dataflow::operators::Capability;
-use timely::dataflow::operators::generic::Operator;
+use timely::dataflow::operators::generic::builder_rc::OperatorBuilder;
 use timely::progress::frontier::AntichainRef;
 
 /// Which of the arrangement's updates a change at time `t` is joined with.
@@ -97,51 +93,44 @@ pub fn half_join<'s>(
     as_of: T,
     footprint: &Footprint,
     name: &str,
-) -> (Rows<'s>, Rows<'s>) {
-    let exchange = Exchange(|update: &KeyedUpdate| key_hash(update.0.0.as_ref()));
-    let scope = stream.scope();
-    let changes = stream.binary_frontier::<_, NoopBuilder<Changes>, _, _, _, _>(
-        lookup.arranged.stream.clone(),
-        exchange,
-        Pipeline,
-        name,
-        move |_, info| {
-            let scheduler =
-                SchedulerHandle::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
-            let resources = Resources::new(footprint, scope, &info.address);
-            let mut join = HalfJoin {
-                input: SortedInput::new(Batcher::new(&resources)),
-                trace: Some(lookup.arranged.trace.clone()),
-                as_of,
-                current: None,
-                matching: Matching {
-                    ties,
-                    closure,
-                    advance: lookup.advance,
-                    key: RowPacker::new(),
-                },
-                resources,
-            };
-            move |(input, input_frontier), (batches, trace_frontier), output| {
-                batches.for_each(|_, batches| batches.clear());
-                join.input.inbox().receive(input);
-                let complete_to = trace_frontier.frontier().first().copied();
-                let progress = join.resume_work(
-                    complete_to,
-                    &mut scheduler.begin(),
-                    |capability, changes| {
-                        output
-                            .session_with_builder(capability)
-                            .give_container(changes);
-                    },
-                );
-                scheduler.end(progress == Err(Stall::OutOfTime));
-                join.input.account_memory();
-                join.allow_compaction(input_frontier.frontier(), trace_frontier.frontier());
-            }
+) -> (Rows<'s>, Option<Rows<'s>>) {
+    let (scope, can_fail) = (stream[0].scope(), closure.can_fail());
+    let mut builder = OperatorBuilder::new(name.to_owned(), scope);
+    let address = builder.operator_info().address;
+    let mut input = channel::new_input(&mut builder, stream);
+    let mut batches = builder.new_input(lookup.arranged.stream.clone(), channel::local());
+    let (mut outputs, rows, errs) = Outputs::new(&mut builder);
+    let scheduler = SchedulerHandle::new(&address, scope.activator_for(Rc::clone(&address)));
+    let resources = Resources::new(footprint, scope, &address);
+    let mut join = HalfJoin {
+        input: SortedInput::new(Batcher::new(&resources)),
+        trace: Some(lookup.arranged.trace.clone()),
+        as_of,
+        current: None,
+        matching: Matching {
+            ties,
+            closure,
+            advance: lookup.advance,
+            key: RowPacker::new(),
         },
-    );
-    demux(changes, name)
+        resources,
+    };
+    builder.build(move |_| {
+        move |frontiers| {
+            batches.for_each(|_, batches| batches.clear());
+            join.input.inbox().receive(&mut input);
+            let (coming, complete_to) = (frontiers[0].frontier(), frontiers[1].frontier());
+            let progress = join.resume_work(
+                complete_to.first().copied(),
+                &mut scheduler.begin(),
+                &mut outputs,
+            );
+            scheduler.end(progress == Err(Stall::OutOfTime));
+            join.input.account_memory();
+            join.allow_compaction(coming, complete_to);
+        }
+    });
+    (rows, can_fail.then_some(errs))
 }
 
 struct HalfJoin {
@@ -150,7 +139,7 @@ struct HalfJoin {
     trace: Option<RowTrace>,
     as_of: T,
     /// The changes that are being joined, with the batches that the trace had when they became due.
-    current: Option<(Capability<T>, ChunkPairs, Option<Walk>)>,
+    current: Option<(Capabilities, ChunkPairs, Option<Walk>)>,
     matching: Matching,
     resources: Resources,
 }
@@ -161,7 +150,7 @@ impl HalfJoin {
         &mut self,
         complete_to: Option<T>,
         slice: &mut Slice<'_>,
-        mut send: impl FnMut(&Capability<T>, &mut Changes),
+        outputs: &mut Outputs,
     ) -> Result<(), Stall> {
         if self.resources.is_dropped() {
             self.input.discard();
@@ -176,9 +165,13 @@ impl HalfJoin {
             match &mut self.current {
                 None => {
                     let upper = complete_to.map(|time| ties.first_to_see(time));
-                    let Some((capability, batch)) = self.input.next_batch(upper, slice)? else {
+                    let Some((mut capability, first, batch)) =
+                        self.input.next_batch(upper, slice)?
+                    else {
                         return Ok(());
                     };
+                    // Matching can take long, and reads of earlier times must not wait for it.
+                    capability.downgrade(&first);
                     let trace = self.trace.as_ref().expect("it is kept while changes wait");
                     let pairs = ChunkPairs::new([vec![batch], batches_of(trace)], &self.resources);
                     self.current = Some((capability, pairs, None));
@@ -187,7 +180,7 @@ impl HalfJoin {
                     slice.next_piece()?;
                     let mut out = Changes::default();
                     matches += walk.resume_work(&mut self.matching, &mut out);
-                    send(capability, &mut out);
+                    outputs.send(capability, out);
                 }
                 Some((_, pairs, walk)) => match pairs.next_pair()? {
                     Some(pair) => *walk = Some(Walk::new(pair)),
@@ -295,18 +288,15 @@ impl Walk {
                 sum += *count;
             }
         });
-        let before = out.oks.len();
-        if sum != WideDiff::ZERO {
-            let parts = [
-                matching.key.as_row_ref(),
-                self.change.val(&self.changes),
-                self.cursor.val(&self.batches),
-            ];
-            matching.closure.apply(&parts, time, sum * diff, out);
+        if sum == WideDiff::ZERO {
+            return 0;
         }
-        out.oks
-            .get(before)
-            .map_or(0, |(row, _, _)| row.byte_len() / BYTES_PER_MATCH)
+        let parts = [
+            matching.key.as_row_ref(),
+            self.change.val(&self.changes),
+            self.cursor.val(&self.batches),
+        ];
+        matching.closure.apply(&parts, time, sum * diff, out) / BYTES_PER_MATCH
     }
 
     /// Moves to the next value of the arrangement, or else to the next update, change or key.

@@ -1,6 +1,7 @@
 //! Messages that an operator has received but not processed.
 
-use crate::data::types::{T, Update};
+use crate::data::types::{T, Updates};
+use crate::trace::TraceBatch;
 use std::collections::VecDeque;
 use timely::Accountable;
 use timely::communication::Pull;
@@ -8,35 +9,53 @@ use timely::dataflow::channels::Message;
 use timely::dataflow::operators::InputCapability;
 use timely::dataflow::operators::generic::InputHandleCore;
 
+/// The content of a message.
+pub trait Payload: Accountable + Default {
+    /// The memory that nothing else accounts for.
+    fn own_bytes(&self) -> usize;
+}
+
+impl Payload for Updates {
+    fn own_bytes(&self) -> usize {
+        self.heap_bytes()
+    }
+}
+
+/// Batches belong to their trace.
+impl Payload for Vec<TraceBatch> {
+    fn own_bytes(&self) -> usize {
+        0
+    }
+}
+
 /// Queues an operator's messages, because timely delivers all of them at once. A queued message
 /// counts as not consumed, so it holds back the operator's output frontier.
 pub struct Inbox<C> {
     messages: VecDeque<(InputCapability<T>, C)>,
-    /// Number of updates in the messages.
-    len: usize,
+    heap_bytes: usize,
 }
 
 impl<C> Default for Inbox<C> {
     fn default() -> Self {
         Inbox {
             messages: VecDeque::new(),
-            len: 0,
+            heap_bytes: 0,
         }
     }
 }
 
-impl<C: Accountable + Default> Inbox<C> {
+impl<C: Payload> Inbox<C> {
     pub fn receive<P: Pull<Message<T, C>>>(&mut self, input: &mut InputHandleCore<T, C, P>) {
         input.for_each(|capability, data| {
-            self.len += data.record_count() as usize;
+            self.heap_bytes += data.own_bytes();
             self.messages.push_back((capability, std::mem::take(data)));
         });
     }
 
     pub fn next(&mut self) -> Option<(InputCapability<T>, C)> {
-        let message = self.messages.pop_front()?;
-        self.len -= message.1.record_count() as usize;
-        Some(message)
+        self.messages
+            .pop_front()
+            .inspect(|(_, data)| self.heap_bytes -= data.own_bytes())
     }
 
     /// Discards all messages.
@@ -44,20 +63,11 @@ impl<C: Accountable + Default> Inbox<C> {
         *self = Inbox::default();
     }
 
+    pub fn heap_bytes(&self) -> usize {
+        self.heap_bytes
+    }
+
     pub fn is_empty(&self) -> bool {
         self.messages.is_empty()
-    }
-
-    /// Number of updates in all messages.
-    pub fn len(&self) -> usize {
-        self.len
-    }
-}
-
-impl Inbox<Vec<Update>> {
-    /// The next message, as an iterator over its updates.
-    pub fn next_updates(&mut self) -> Option<(InputCapability<T>, std::vec::IntoIter<Update>)> {
-        let (capability, updates) = self.next()?;
-        Some((capability, updates.into_iter()))
     }
 }

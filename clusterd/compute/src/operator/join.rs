@@ -6,7 +6,6 @@ mod unread;
 
 use crate::data::types::*;
 use crate::operator::arrange::Arrangement;
-use crate::operator::ok_err::demux;
 use crate::operator::row_mfp::RowMfp;
 use pieces::Matching;
 use plan::lir::{JoinStage, KeyValPermutation};
@@ -24,7 +23,7 @@ pub fn join_stage<'s>(
     stage: &JoinStage,
     name: &str,
     shared: bool,
-) -> (Rows<'s>, Rows<'s>) {
+) -> (Rows<'s>, Option<Rows<'s>>) {
     let mut read = stage.closure.demand();
     // An expression that nothing needs may still raise an error.
     for expression in &stage.closure.expressions {
@@ -38,8 +37,12 @@ pub fn join_stage<'s>(
         // A stream that was split for this join has no NULL keys, but a shared arrangement may.
         skip_null_keys: shared,
     };
-    let changes = driver::join(stream.arranged.clone(), lookup.arranged.clone(), matching);
-    demux(changes, name)
+    driver::join(
+        stream.arranged.clone(),
+        lookup.arranged.clone(),
+        matching,
+        name,
+    )
 }
 
 /// Compiles the stage's MFP for (key, rest of the stream's row, rest of the row looked up).

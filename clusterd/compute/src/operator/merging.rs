@@ -39,7 +39,9 @@ pub fn merge(trace: &mut dyn Mergeable, background: &SchedulerHandle, is_behind:
             if slice.has_time() {
                 trace.exert();
             }
-            background.reactivate();
+            if trace.urgency() > Urgency::Never {
+                background.reactivate();
+            }
         }
     }
     background.end(urgency == Urgency::Now);

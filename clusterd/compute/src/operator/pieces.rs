@@ -2,19 +2,18 @@
 //! operators get their turns and downstream operators consume the output.
 
 use crate::data::types::{Rows, T};
-use crate::operator::inbox::Inbox;
-use crate::operator::ok_err::{Changes, demux};
-use crate::pace::SchedulerHandle;
-use crate::pace::Stall;
+use crate::operator::channel;
+use crate::operator::inbox::{Inbox, Payload};
+use crate::operator::outputs::{Capabilities, Changes, Outputs};
+use crate::pace::{SchedulerHandle, Stall};
 use crate::trace::footprint::Footprint;
 use crate::trace::resources::Resources;
 use std::rc::Rc;
 use timely::Container;
-use timely::container::NoopBuilder;
 use timely::dataflow::Stream;
-use timely::dataflow::channels::pact::Pipeline;
 use timely::dataflow::operators::InputCapability;
-use timely::dataflow::operators::generic::Operator;
+use timely::dataflow::operators::generic::builder_rc::OperatorBuilder;
+use timely::progress::operate::FrontierInterest;
 
 /// Rows produced between two clock checks.
 pub const ROWS_PER_PIECE: usize = 1 << 8;
@@ -32,19 +31,23 @@ pub fn in_pieces<'s, C, W, G>(
     mut resume_work: G,
 ) -> (Rows<'s>, Rows<'s>)
 where
-    C: Container,
+    C: Container + Payload,
     W: 'static,
     G: FnMut(&mut W, &mut Changes) -> Result<Option<usize>, Stall> + 'static,
 {
     let scope = stream.scope();
-    let changes = stream.unary::<NoopBuilder<Changes>, _, _, _>(Pipeline, name, move |_, info| {
-        let scheduler =
-            SchedulerHandle::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
-        let resources = Resources::new(&Footprint::building(), scope, &info.address);
-        let mut inbox = Inbox::default();
-        let mut current: Option<(InputCapability<T>, W)> = None;
-        move |input, output| {
-            inbox.receive(input);
+    let mut builder = OperatorBuilder::new(name.to_owned(), scope);
+    let address = builder.operator_info().address;
+    let mut input = builder.new_input(stream, channel::local());
+    builder.set_notify_for(0, FrontierInterest::Never);
+    let (mut outputs, rows, errs) = Outputs::new(&mut builder);
+    let scheduler = SchedulerHandle::new(&address, scope.activator_for(Rc::clone(&address)));
+    let resources = Resources::new(&Footprint::building(), scope, &address);
+    let mut inbox = Inbox::default();
+    let mut current: Option<(InputCapability<T>, W)> = None;
+    builder.build(move |_| {
+        move |_| {
+            inbox.receive(&mut input);
             if resources.is_dropped() {
                 inbox.clear();
                 current = None;
@@ -69,10 +72,7 @@ where
                     Err(Stall::OutOfTime)
                 };
                 if (out.is_full() || !matches!(made, Ok(Some(_)))) && !out.is_empty() {
-                    output
-                        .session_with_builder(&*capability)
-                        .give_container(&mut out);
-                    out = Changes::default();
+                    outputs.send(&Capabilities::retain(capability), std::mem::take(&mut out));
                 }
                 match made {
                     Ok(Some(made)) => rows += made,
@@ -83,5 +83,5 @@ where
             scheduler.end(is_behind);
         }
     });
-    demux(changes, name)
+    (rows, errs)
 }

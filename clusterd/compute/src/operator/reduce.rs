@@ -36,9 +36,10 @@ mod values;
 
 use crate::data::types::*;
 use crate::operator::accum::{Accum, AccumPlan, CounterPacker, TOTAL};
+use crate::operator::channel::KeyedRows;
 use crate::operator::groups::{GroupLogic, maintain};
 use crate::operator::keying::Keying;
-use crate::operator::ok_err::Changes;
+use crate::operator::outputs::Changes;
 use crate::operator::row_mfp::RowMfp;
 use crate::operator::subexpressions::shared;
 use crate::trace::batch::NewCombiner;
@@ -48,13 +49,13 @@ use plan::{Mfp, ScalarExpr};
 use repr::{Row, RowPacker, RowRef, SqlError, SqlState};
 use stages::Stages;
 
-pub use sets::{key_and_arguments, logic_of_rows, reads_all_values};
+pub use sets::{logic_of_rows, reads_all_values};
 
 /// Derives the inputs of [`reduce`] from the output of an MFP.
 pub fn keying(input: &Mfp, plan: &ReducePlan) -> Keying {
     match Stages::of(plan) {
         Some(stages) => stages.keying(input),
-        None => Keying::split(&key_and_arguments(input, plan), plan.group_key.len(), false),
+        None => sets::keying(input, plan),
     }
 }
 
@@ -190,7 +191,7 @@ impl GroupOutput {
             LastOutput::Nothing => {}
             LastOutput::Row(values) => {
                 self.mfp
-                    .apply(&[key.as_ref(), values.as_ref()], time, diff, out)
+                    .apply(&[key.as_ref(), values.as_ref()], time, diff, out);
             }
             LastOutput::Error(error) => out.push_err(error, time, diff),
         }

@@ -3,8 +3,12 @@
 //! Parts are, for example, the key and the value of an arrangement. Each part is scanned once:
 //! columns used by expressions are decoded, columns that are only output are copied as bytes, and
 //! the others are skipped. Columns that stay adjacent are copied together.
+//!
+//! Where many rows arrive at once, they are evaluated by column (see `block`).
 
 mod arithmetic;
+mod block;
+mod column;
 mod comparisons;
 mod copies;
 mod program;
@@ -12,8 +16,11 @@ mod slots;
 #[cfg(test)]
 mod tests;
 
-use crate::data::types::{T, WideDiff};
-use crate::operator::ok_err::Changes;
+pub use block::{Block, BlockView, Pushed};
+pub use column::{RowMask, VectorType, rows_in};
+
+use crate::data::types::{Append, T, WideDiff};
+use crate::operator::outputs::Changes;
 use copies::Copies;
 use plan::mfp::TemporalBound;
 use plan::scalar::EvalCtx;
@@ -23,6 +30,10 @@ use repr::{Datum, Row, RowArena, RowPacker, RowRef, Selection, SqlError};
 use slots::Slots;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+
+/// See [`RowMfp::keeps_rows_short`].
+const CHEAP_LITERAL_BYTES_MAX: usize = 128;
+const CHEAP_REPEATS_MAX: usize = 4;
 
 /// A compiled [`Mfp`].
 pub struct RowMfp {
@@ -34,7 +45,7 @@ pub struct RowMfp {
     program: Program,
     output: Vec<Output>,
     temporal: Vec<TemporalBound>,
-    identity: bool,
+
     /// The same MFP over all columns of the parts. If the fast evaluation of a row fails, this one
     /// decides the result.
     reference: Mfp,
@@ -74,7 +85,7 @@ impl<'a> View<'_, 'a> {
     }
 
     /// A column that was compiled as a value: see [`RowMfp::with_values`].
-    #[inline]
+    #[inline(always)]
     pub fn value(&self, column: usize) -> &Datum<'a> {
         match self.output[column] {
             Output::Slot(slot) => &self.slots[slot],
@@ -99,12 +110,12 @@ impl<'a> View<'_, 'a> {
         }
     }
 
-    #[inline]
-    pub fn pack(&self, columns: Range<usize>, packer: &mut RowPacker) {
+    #[inline(always)]
+    pub fn pack(&self, columns: Range<usize>, out: &mut impl Append) {
         for output in &self.output[columns] {
             match output {
-                Output::Slot(slot) => packer.push_inline(self.slots[*slot]),
-                Output::Slice(slice) => packer.push_packed(self.slices[*slice]),
+                Output::Slot(slot) => out.append_datum(&self.slots[*slot]),
+                Output::Slice(slice) => out.append_row(self.slices[*slice]),
             }
         }
     }
@@ -185,7 +196,7 @@ impl RowMfp {
             first_load: first,
             selections,
             program,
-            identity: part_arities.len() == 1 && reference.is_identity(),
+
             reference,
             ctx: EvalCtx::default(),
             arena: RowArena::new(),
@@ -203,32 +214,110 @@ impl RowMfp {
         self.program.can_fail() || !self.temporal.is_empty()
     }
 
-    /// Evaluates the row and adds the result to `out`, including errors.
-    #[inline]
-    pub fn apply(&mut self, parts: &[RowRef<'_>], time: T, diff: WideDiff, out: &mut Changes) {
-        if self.identity {
-            out.oks.push((parts[0].to_row(), time, diff));
-            return;
+    /// Whether it only selects columns and literals, and does not make a row much longer.
+    pub fn is_cheap_projection(&self) -> bool {
+        self.program.is_empty() && self.temporal.is_empty() && self.keeps_rows_short()
+    }
+
+    fn keeps_rows_short(&self) -> bool {
+        let (mfp, mut uses) = (&self.reference, BTreeMap::<usize, usize>::new());
+        let mapped = mfp.expressions.iter().filter_map(ScalarExpr::as_column);
+        for column in mapped.chain(mfp.projection.iter().copied()) {
+            *uses.entry(column).or_default() += 1;
         }
-        match self.evaluate(parts, time) {
-            Ok(None) => {}
-            Ok(Some((row, presence))) => {
+        literals(mfp).iter().map(Row::byte_len).sum::<usize>() <= CHEAP_LITERAL_BYTES_MAX
+            && uses.values().all(|uses| *uses <= CHEAP_REPEATS_MAX)
+    }
+
+    /// Evaluates the row and adds the result to `out`, including errors. Returns the bytes of its rows.
+    pub fn apply(
+        &mut self,
+        parts: &[RowRef<'_>],
+        time: T,
+        diff: WideDiff,
+        out: &mut Changes,
+    ) -> usize {
+        let mut bytes = 0;
+        let evaluated = self.for_each_change(
+            parts,
+            time,
+            diff,
+            #[inline(always)]
+            |row, time, diff| {
+                bytes += out.oks.push_with(
+                    |_| {},
+                    #[inline(always)]
+                    |value| row.pack(0..row.arity(), value),
+                    time,
+                    diff,
+                );
+            },
+        );
+        if let Err(error) = evaluated {
+            out.push_err(&error, time, diff);
+        }
+        bytes
+    }
+
+    /// Shows the output row, if any, with the time at which it appears, and negated with the time at
+    /// which it disappears.
+    #[inline(always)]
+    pub fn for_each_change(
+        &mut self,
+        parts: &[RowRef<'_>],
+        time: T,
+        diff: WideDiff,
+        mut show: impl FnMut(&View<'_, '_>, T, WideDiff),
+    ) -> Result<(), SqlError> {
+        self.run(
+            parts,
+            time,
+            #[inline(always)]
+            |row, presence| {
+                show(&row, presence.from, diff);
                 if let Some(until) = presence.until {
-                    out.oks.push((row.clone(), until, -diff));
+                    std::hint::cold_path();
+                    show(&row, until, -diff);
                 }
-                out.oks.push((row, presence.from, diff));
-            }
-            Err(error) => out.push_err(&error, time, diff),
-        }
+            },
+        )
     }
 
     /// The output row, if any, and when it is present from `time` on.
-    #[inline]
     pub fn evaluate(
         &mut self,
         parts: &[RowRef<'_>],
         time: T,
     ) -> Result<Option<(Row, Presence)>, SqlError> {
+        let (mut packer, mut output) = (std::mem::take(&mut self.packer), None);
+        self.run(parts, time, |row, presence| {
+            row.pack(0..row.arity(), &mut packer);
+            output = Some((packer.finish_row(), presence));
+        })?;
+        self.packer = packer;
+        Ok(output)
+    }
+
+    /// Evaluates the row and passes the result to `show` instead of packing it. Must not be called
+    /// if there are temporal bounds.
+    pub fn view<R>(
+        &mut self,
+        parts: &[RowRef<'_>],
+        show: impl FnOnce(View<'_, '_>) -> R,
+    ) -> Result<Option<R>, SqlError> {
+        assert!(self.temporal.is_empty(), "temporal filters need whole rows");
+        let mut shown = None;
+        self.run(parts, 0, |row, _| shown = Some(show(row)))?;
+        Ok(shown)
+    }
+
+    #[inline(always)]
+    fn run(
+        &mut self,
+        parts: &[RowRef<'_>],
+        time: T,
+        show: impl FnOnce(View<'_, '_>, Presence),
+    ) -> Result<(), SqlError> {
         // SAFETY: `load` writes all slices and the slots of the columns, or panics. Each step of
         // the program writes the next slot and reads only earlier ones. Bounds and output are read
         // only after all steps. Nothing writes the literals, which are before `first_load`.
@@ -239,92 +328,61 @@ impl RowMfp {
             &mut slots[self.first_load..],
             slices,
         );
-        let arena = &self.arena;
-        let result = match self.program.run(&self.ctx, slots, arena) {
+        let result = match self.program.run(&self.ctx, slots, &self.arena) {
+            Some(true) if self.temporal.is_empty() => Some(Some(Presence {
+                from: time,
+                until: None,
+            })),
+            Some(true) => presence(&self.ctx, &self.temporal, slots, &self.arena, time).ok(),
             Some(false) => Some(None),
-            Some(true) => presence(&self.ctx, &self.temporal, slots, arena, time).ok(),
             None => None,
         };
-        let result = result.map(|presence| {
-            presence.map(|presence| {
-                let view = View {
+        let Some(presence) = result else {
+            self.arena.clear();
+            return self.run_reference(parts, time, show);
+        };
+        if let Some(presence) = presence {
+            show(
+                View {
                     slots,
                     slices,
                     output: &self.output,
-                };
-                view.pack(0..self.output.len(), &mut self.packer);
-                (self.packer.finish_row(), presence)
-            })
-        });
+                },
+                presence,
+            );
+        }
         self.arena.clear();
-        result.map_or_else(|| self.evaluate_by_reference(parts, time), Ok)
+        Ok(())
     }
 
     #[cold]
-    fn evaluate_by_reference(
+    #[inline(never)]
+    fn run_reference(
         &self,
         parts: &[RowRef<'_>],
         time: T,
-    ) -> Result<Option<(Row, Presence)>, SqlError> {
+        show: impl FnOnce(View<'_, '_>, Presence),
+    ) -> Result<(), SqlError> {
         let datums: Vec<Datum<'_>> = parts.iter().flat_map(|p| p.iter()).collect();
-        let result = self.reference.eval_temporal(&self.ctx, &datums)?;
-        Ok(result.and_then(|(row, interval)| {
-            let presence = Presence {
-                from: interval.lower.max(time),
-                until: interval.upper,
-            };
-            (!presence.is_empty()).then_some((row, presence))
-        }))
-    }
-
-    /// Evaluates the row and passes the result to `show` instead of packing it. Must not be called
-    /// if there are temporal bounds.
-    #[inline]
-    pub fn view<R>(
-        &mut self,
-        parts: &[RowRef<'_>],
-        show: impl FnOnce(View<'_, '_>) -> R,
-    ) -> Result<Option<R>, SqlError> {
-        assert!(self.temporal.is_empty(), "temporal filters need whole rows");
-        // SAFETY: as in `evaluate`.
-        let (slots, slices) = unsafe { self.slots.for_row() };
-        load(
-            &mut self.selections,
-            parts,
-            &mut slots[self.first_load..],
-            slices,
-        );
-        let Some(passes) = self.program.run(&self.ctx, slots, &self.arena) else {
-            self.arena.clear();
-            return self.view_by_reference(parts, show);
+        let Some((row, interval)) = self.reference.eval_temporal(&self.ctx, &datums)? else {
+            return Ok(());
         };
-        let shown = passes.then(|| {
-            show(View {
-                slots,
-                slices,
-                output: &self.output,
-            })
-        });
-        self.arena.clear();
-        Ok(shown)
-    }
-
-    #[cold]
-    fn view_by_reference<R>(
-        &self,
-        parts: &[RowRef<'_>],
-        show: impl FnOnce(View<'_, '_>) -> R,
-    ) -> Result<Option<R>, SqlError> {
-        let output: Vec<Output> = (0..self.reference.projection.len())
-            .map(Output::Slot)
-            .collect();
-        Ok(self.evaluate_by_reference(parts, 0)?.map(|(row, _)| {
-            show(View {
-                slots: &row.unpack(),
-                slices: &[],
-                output: &output,
-            })
-        }))
+        let presence = Presence {
+            from: interval.lower.max(time),
+            until: interval.upper,
+        };
+        if !presence.is_empty() {
+            let output = Vec::from_iter((0..self.reference.projection.len()).map(Output::Slot));
+            show(
+                View {
+                    slots: &row.unpack(),
+                    slices: &[],
+                    output: &output,
+                },
+                presence,
+            );
+        }
+        Ok(())
     }
 }
 
@@ -414,6 +472,7 @@ fn replace_literals(expr: &mut ScalarExpr, literals: &[Row]) {
     }
 }
 
+#[inline(always)]
 fn load<'a>(
     selections: &mut [Selection],
     parts: &[RowRef<'a>],
@@ -421,14 +480,31 @@ fn load<'a>(
     slices: &mut [RowRef<'a>],
 ) {
     assert_eq!(selections.len(), parts.len());
-    let (mut slots, mut slices) = (slots.iter_mut(), slices.iter_mut());
+    let (mut slot, mut slice) = (0, 0);
     for (selection, part) in selections.iter_mut().zip(parts) {
-        selection.read(*part, &mut slots, &mut slices);
+        if !selection.scans() {
+            slices[slice..][..selection.copies()].fill(*part);
+            slice += selection.copies();
+            continue;
+        }
+        let (decoded, copied) =
+            load_part(selection, *part, &mut slots[slot..], &mut slices[slice..]);
+        (slot, slice) = (slot + decoded, slice + copied);
     }
 }
 
+/// A function of its own has enough registers for its loops.
+#[inline(never)]
+fn load_part<'a>(
+    selection: &mut Selection,
+    part: RowRef<'a>,
+    slots: &mut [Datum<'a>],
+    slices: &mut [RowRef<'a>],
+) -> (usize, usize) {
+    selection.read(part, slots, slices)
+}
+
 /// The times at or after `time` at which the row is present.
-#[inline]
 fn presence<'a>(
     ctx: &EvalCtx,
     temporal: &'a [TemporalBound],
@@ -454,5 +530,5 @@ fn presence<'a>(
             }
         }
     }
-    Ok((temporal.is_empty() || !presence.is_empty()).then_some(presence))
+    Ok((!presence.is_empty()).then_some(presence))
 }

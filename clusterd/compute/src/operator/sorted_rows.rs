@@ -182,6 +182,13 @@ impl SortedRows {
         diff: WideDiff,
         order: &dyn Fn(RowRef<'_>) -> Ordering,
     ) -> Added {
+        let may_be_last = matches!(self.hint, Hint::Back) || self.len <= 1;
+        if may_be_last && diff != WideDiff::ZERO && self.append(Entry::new(row, diff), order) {
+            return Added {
+                count_before: WideDiff::ZERO,
+                is_kept: true,
+            };
+        }
         let (at, suffixes) = self.search(&|other| order(other).is_le());
         let previous = suffixes[..at.entries].last().and_then(|list| list.first());
         let old = previous.filter(|entry| entry.row == row);
@@ -217,6 +224,37 @@ impl SortedRows {
             count_before,
             is_kept,
         }
+    }
+
+    /// Adds the entry if it is behind all others; returns whether it is.
+    fn append(&mut self, entry: Entry<'_>, order: &dyn Fn(RowRef<'_>) -> Ordering) -> bool {
+        if self.sections.is_empty() {
+            (self.sections, self.bytes) =
+                (vec![vec![PackedList::default()]], size_of::<PackedList>());
+        }
+        let leaves = self.sections.last_mut().expect("there is a section");
+        let leaf = leaves.last_mut().expect("a section has a leaf");
+        let entries = match leaf.list().last_and_len() {
+            Some((last, _)) if order(last.row).is_ge() => return false,
+            last => last.map_or(0, |(_, entries)| entries),
+        };
+        let (bytes, none) = (entry.byte_len(), List::default());
+        if entries == 0
+            || entries < LEAF_ENTRIES_MAX / 2 && leaf.heap_bytes() + bytes <= LEAF_BYTES_MAX
+        {
+            *leaf = PackedList::join(leaf.list(), Some(entry), none);
+        } else {
+            self.bytes -= section_bytes(leaves);
+            leaves.push(PackedList::join(none, Some(entry), none));
+            self.bytes += section_bytes(leaves);
+            self.split_section(self.sections.len() - 1);
+        }
+        (self.hint, self.len, self.bytes) = (Hint::Back, self.len + 1, self.bytes + bytes);
+        true
+    }
+
+    pub fn last(&self) -> Option<RowRef<'_>> {
+        Some(self.sections.last()?.last()?.list().last_and_len()?.0.row)
     }
 
     /// Removes the last entry, and returns its row.

@@ -6,106 +6,78 @@
 
 use crate::data::types::*;
 use crate::operator::keying::Keying;
-use crate::operator::ok_err::{CONTAINER_LEN, Changes};
-use crate::operator::row_mfp::RowMfp;
 use plan::lir::{JoinPlan, Node};
 use plan::mir::Id;
 use plan::{Dataflow, Mfp};
 use repr::{GlobalId, RowRef, ShardId};
 use std::collections::BTreeMap;
-use timely::container::CapacityContainerBuilder;
-use timely::dataflow::operators::core::input::Handle;
-
-/// The timely handle through which updates enter a dataflow.
-pub type SourceInput<D> = Handle<T, CapacityContainerBuilder<Vec<D>>>;
+use timely::dataflow::channels::pushers::Output;
+use timely::dataflow::operators::Capability;
+use timely::dataflow::operators::generic::builder_rc::OperatorBuilder;
+use timely::scheduling::Activator;
 
 /// The input of one dataflow for one table.
 pub struct SourcePort {
     pub shard: ShardId,
     /// The updates of the table that it has taken.
     pub rows_read: u64,
-    sink: Sink,
-    /// `None` if no row can fail.
-    errs: Option<SourceInput<Update>>,
-    /// Updates that have not been sent yet.
-    out: Changes,
+    keying: Keying,
+    operator: InputOperator,
     /// Bytes of rows produced since the last call of `take_made`.
     made: usize,
 }
 
-enum Sink {
-    Rows {
-        mfp: RowMfp,
-        oks: SourceInput<Update>,
-    },
-    Keyed {
-        keying: Keying,
-        oks: Vec<SourceInput<KeyedUpdate>>,
-    },
+/// The outputs of an operator that only reports to timely what the worker does with them.
+struct InputOperator {
+    outputs: Vec<Output<T, Updates>>,
+    held: Vec<Capability<T>>,
+    activator: Activator,
 }
 
 impl SourcePort {
-    fn new(shard: ShardId, sink: Sink, errs: Option<SourceInput<Update>>) -> Self {
-        SourcePort {
-            shard,
-            rows_read: 0,
-            sink,
-            errs,
-            out: Changes::default(),
-            made: 0,
-        }
-    }
-
-    pub fn rows(
-        shard: ShardId,
-        mfp: RowMfp,
-        oks: SourceInput<Update>,
-        errs: Option<SourceInput<Update>>,
-    ) -> Self {
-        Self::new(shard, Sink::Rows { mfp, oks }, errs)
-    }
-
-    /// `oks` has an input for each output of `keying`.
-    pub fn keyed(
+    /// Also returns the outputs of the keying, and its errors. They begin at `as_of`.
+    pub fn new(
+        scope: ScopeT<'_>,
         shard: ShardId,
         keying: Keying,
-        oks: Vec<SourceInput<KeyedUpdate>>,
-        errs: Option<SourceInput<Update>>,
-    ) -> Self {
-        Self::new(shard, Sink::Keyed { keying, oks }, errs)
+        as_of: T,
+    ) -> (SourcePort, Vec<Rows<'_>>, Option<Rows<'_>>) {
+        let mut builder = OperatorBuilder::new("Input".to_owned(), scope);
+        let (outputs, streams, errs) = keying.new_outputs(&mut builder);
+        let mut operator = InputOperator {
+            outputs,
+            held: vec![],
+            activator: scope.activator_for(builder.operator_info().address),
+        };
+        builder.build(|initial| {
+            operator.held = initial;
+            |_| {}
+        });
+        let mut port = SourcePort {
+            shard,
+            rows_read: 0,
+            keying,
+            operator,
+            made: 0,
+        };
+        port.advance_to(as_of);
+        (port, streams, errs)
     }
 
     /// The number of columns that the table had when the dataflow was planned.
     pub fn arity(&self) -> usize {
-        match &self.sink {
-            Sink::Rows { mfp, .. } => mfp.input_arity(),
-            Sink::Keyed { keying, .. } => keying.input_arity(),
-        }
+        self.keying.input_arity()
     }
 
     /// Adds an update of the table.
-    #[inline]
+    #[inline(always)]
     pub fn take(&mut self, row: RowRef<'_>, time: T, diff: repr::Diff) {
         self.rows_read += 1;
-        let diff = WideDiff::from(diff);
-        match &mut self.sink {
-            Sink::Rows { mfp, oks } => {
-                let before = self.out.oks.len();
-                mfp.apply(&[row], time, diff, &mut self.out);
-                if let Some((row, _, _)) = self.out.oks.get(before) {
-                    self.made += row.byte_len();
-                }
-                send_full(oks, &mut self.out.oks);
-            }
-            Sink::Keyed { keying, oks } => {
-                self.made += keying.add((row, time, diff), &mut self.out, |output, keyed| {
-                    oks[output].send_batch(keyed)
-                });
-            }
-        }
-        if let Some(errs) = &mut self.errs {
-            send_full(errs, &mut self.out.errs);
-        }
+        self.made += self
+            .keying
+            .add((row, time, diff.into()), |output, updates| {
+                self.operator.send(output, updates)
+            });
     }
 
     /// Bytes of rows produced since the last call.
@@ -115,42 +87,36 @@ impl SourcePort {
 
     /// Sends all buffered updates.
     pub fn flush(&mut self) {
-        match &mut self.sink {
-            Sink::Rows { oks, .. } => send(oks, &mut self.out.oks),
-            Sink::Keyed { keying, oks } => {
-                keying.flush(|output, keyed| oks[output].send_batch(keyed))
-            }
-        }
-        match &mut self.errs {
-            Some(errs) => send(errs, &mut self.out.errs),
-            None => assert!(self.out.errs.is_empty(), "the MFP cannot fail"),
-        }
+        self.keying
+            .flush(|output, updates| self.operator.send(output, updates));
     }
 
     /// Promises that no more updates before `upper` will be added. All earlier ones must have been
     /// flushed.
     pub fn advance_to(&mut self, upper: T) {
-        match &mut self.sink {
-            Sink::Rows { oks, .. } => oks.advance_to(upper),
-            Sink::Keyed { oks, .. } => oks.iter_mut().for_each(|oks| oks.advance_to(upper)),
-        }
-        if let Some(errs) = &mut self.errs {
-            errs.advance_to(upper);
+        if *self.operator.held[0].time() != upper {
+            self.operator
+                .held
+                .iter_mut()
+                .for_each(|held| held.downgrade(&upper));
+            self.operator.activator.activate();
         }
     }
 }
 
-#[inline]
-fn send_full(input: &mut SourceInput<Update>, out: &mut Vec<Update>) {
-    if out.len() >= CONTAINER_LEN {
-        send(input, out);
+impl InputOperator {
+    #[inline(never)]
+    fn send(&mut self, output: usize, mut updates: Updates) {
+        self.outputs[output]
+            .activate()
+            .give(&self.held[output], &mut updates);
+        self.activator.activate();
     }
 }
 
-fn send(input: &mut SourceInput<Update>, out: &mut Vec<Update>) {
-    if !out.is_empty() {
-        input.send_batch(out);
-        out.clear();
+impl Drop for InputOperator {
+    fn drop(&mut self) {
+        self.activator.activate();
     }
 }
 

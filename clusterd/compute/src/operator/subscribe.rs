@@ -1,9 +1,9 @@
 //! Delivers the changes of a collection to a subscriber, in order of time.
 
-use super::exchange::Exchange;
 use crate::data::error_row;
 use crate::data::shape::{SHAPE, Shape};
 use crate::data::types::*;
+use crate::operator::channel::{self, Edge};
 use crate::operator::inbox::Inbox;
 use crate::pace::{SchedulerHandle, Slice};
 use crate::trace::RowBatch;
@@ -39,7 +39,7 @@ struct Collector {
     batcher: Batcher,
     /// Contains all changes before its upper.
     building: Option<Building>,
-    errs: Vec<Update>,
+    errs: Vec<(Row, T, WideDiff)>,
     /// Errors that are present at `lower`, with their multiplicities.
     standing: BTreeMap<Row, WideDiff>,
     until: Option<T>,
@@ -109,12 +109,15 @@ impl Building {
 
 impl Collector {
     /// Keeps the updates that the subscriber wants.
-    fn take(&mut self, updates: Vec<Update>) {
-        let wanted = |time: T| self.skip_through.is_none_or(|through| time > through);
-        let wanted = updates.into_iter().filter(|(_, time, _)| wanted(*time));
+    fn take(&mut self, mut updates: Updates) {
+        if let Some(through) = self.skip_through {
+            updates = updates
+                .iter()
+                .filter(|update| update.time > through)
+                .collect();
+        }
         // The rows are values, which a batch sorts by their packed bytes and need not encode.
-        let keyed = wanted.map(|(row, time, diff)| ((Row::empty(), row), time, diff));
-        self.batcher.push(keyed);
+        self.batcher.append(updates);
     }
 
     /// Builds and sends the batch up to a frontier (`None`: to the end) if the frontier is new, as
@@ -179,7 +182,7 @@ impl Collector {
     }
 
     /// The least error that is present at any time of the batch.
-    fn first_error(&mut self, mut errs: Vec<Update>) -> Option<SqlError> {
+    fn first_error(&mut self, mut errs: Vec<(Row, T, WideDiff)>) -> Option<SqlError> {
         consolidate_updates(&mut errs);
         errs.sort_by_key(|(_, t, _)| *t);
         let mut least = self
@@ -217,15 +220,15 @@ pub fn sink<'s>(
     let scope = rows.scope();
     // Only process 0 is connected to the CLUSTER's leader.
     let shape = scope.worker().config().get::<Shape>(SHAPE);
-    let owner = id.0 % shape.map_or(1, |shape| shape.workers) as u64;
-    let collects = owner == scope.index() as u64;
+    let owner = (id.0 % shape.map_or(1, |shape| shape.workers) as u64) as usize;
+    let collects = owner == scope.index();
     let footprint = Footprint::building();
     let dropped = footprint.dropped();
     let mut builder = OperatorBuilder::new(name.to_owned(), scope);
     let address = builder.operator_info().address;
     let scheduler = SchedulerHandle::new(&address, scope.activator_for(Rc::clone(&address)));
-    let mut rows = builder.new_input(rows, Exchange(move |_: &Update| owner));
-    let mut errs = builder.new_input(errs, Exchange(move |_: &Update| owner));
+    let mut rows = channel::new_input(&mut builder, vec![Edge::to_worker(rows, owner)]);
+    let mut errs = channel::new_input(&mut builder, vec![Edge::to_worker(errs, owner)]);
     builder.build_reschedule(move |_| {
         let mut collector = Collector {
             lower: as_of,
@@ -240,7 +243,12 @@ pub fn sink<'s>(
         let mut inbox = Inbox::default();
         move |frontiers| {
             inbox.receive(&mut rows);
-            errs.for_each(|_, data| collector.errs.append(data));
+            errs.for_each(|_, data| {
+                collector.errs.extend(
+                    data.iter()
+                        .map(|error| (error.value.to_row(), error.time, error.diff)),
+                )
+            });
             if dropped.get() || collector.done {
                 inbox.clear();
                 scheduler.end(false);
@@ -260,7 +268,7 @@ pub fn sink<'s>(
                 batches.borrow_mut().push_back(batch);
             });
             let is_behind = is_behind || !inbox.is_empty();
-            collector.batcher.account_memory(inbox.len());
+            collector.batcher.account_memory(inbox.heap_bytes());
             scheduler.end(is_behind);
             // Without further input, the operator must stay alive until the last batch is sent.
             is_behind

@@ -1,8 +1,9 @@
 //! Rows with a positive multiplicity.
 
 use crate::data::types::*;
+use crate::operator::channel::Edge;
 use crate::operator::groups::{GroupLogic, maintain};
-use crate::operator::ok_err::{Changes, row_by_row};
+use crate::operator::outputs::Changes;
 use crate::trace::footprint::Footprint;
 use repr::{Row, RowRef, SqlError};
 
@@ -28,7 +29,7 @@ impl GroupLogic for Threshold {
         let count = state.input.count();
         let output = WideDiff::from(count.as_ref().map_or(0, |count| (*count).max(0)));
         if output != state.output {
-            out.oks.push((key.clone(), time, output + -state.output));
+            out.oks.push_row(key.as_ref(), time, output + -state.output);
             state.output = output;
         }
         let failed = count.is_err();
@@ -53,10 +54,12 @@ pub fn logic() -> impl GroupLogic {
     Threshold
 }
 
-pub fn threshold<'s>(rows: Rows<'s>, footprint: &Footprint, name: &str) -> (Rows<'s>, Rows<'s>) {
-    let (keyed, _) = row_by_row(rows, &format!("Split {name}"), |(row, time, diff), out| {
-        out.oks.push(((row, Row::empty()), time, diff));
-        0
-    });
+pub fn threshold<'s>(
+    rows: Rows<'s>,
+    arity: usize,
+    footprint: &Footprint,
+    name: &str,
+) -> (Rows<'s>, Rows<'s>) {
+    let keyed = vec![Edge::by_key(rows).keyed_by_prefix(arity, false)];
     maintain(keyed, Threshold, footprint, name)
 }

@@ -22,9 +22,10 @@
 use crate::data::ordered::{self, OrderKey};
 use crate::data::packed::{Entry, ListBuilder, PackedList, difference};
 use crate::data::types::*;
+use crate::operator::channel::KeyedRows;
 use crate::operator::groups::{GroupLogic, Head, maintain};
 use crate::operator::keying::{Keyer, Keying};
-use crate::operator::ok_err::Changes;
+use crate::operator::outputs::Changes;
 use crate::operator::reduce::compose;
 use crate::operator::row_mfp::{RowMfp, View};
 use crate::trace::footprint::Footprint;
@@ -54,7 +55,6 @@ pub fn keying(input: &Mfp, plan: &TopKPlan) -> Keying {
     let keys = OrderedKeys {
         key_arity,
         order: RowOrder::new(plan),
-        packer: RowPacker::new(),
     };
     Keying::new(
         RowMfp::with_values(&mfp, key_arity..key_arity + plan.order_key.len()),
@@ -76,26 +76,42 @@ pub fn top_k<'s>(
 struct OrderedKeys {
     key_arity: usize,
     order: RowOrder,
-    packer: RowPacker,
+}
+
+impl OrderedKeys {
+    #[inline(always)]
+    fn pack_order_key(&mut self, row: &View<'_, '_>, out: &mut impl Append) {
+        if let [term] = &self.order.terms[..]
+            && !fault_injection::is("h25")
+            && ordered::pack_integer_key(0, row.value(self.key_arity), term.desc, out)
+        {
+            return;
+        }
+        let payload = self.key_arity + self.order.terms.len()..row.arity();
+        let value = |at: usize, _| *row.value(self.key_arity + at);
+        self.order
+            .encode(value, |packer| row.pack(payload.clone(), packer))
+            .finish(out);
+    }
 }
 
 impl Keyer for OrderedKeys {
-    fn add(
-        &mut self,
-        row: &View<'_, '_>,
-        time: T,
-        diff: WideDiff,
-        out: &mut Vec<KeyedUpdate>,
-    ) -> usize {
-        row.pack(0..self.key_arity, &mut self.packer);
-        let key = self.packer.finish_row();
+    fn add(&mut self, row: &View<'_, '_>, time: T, diff: WideDiff, out: &mut Updates) -> usize {
         let payload = self.key_arity + self.order.terms.len()..row.arity();
-        let value = self.order.encode(
-            |at, _| *row.value(self.key_arity + at),
-            |packer| row.pack(payload.clone(), packer),
-        );
-        out.push(((key, value.to_row()), time, diff));
-        value.byte_len()
+        let keys = 0..self.key_arity;
+        out.push_with(
+            |key| row.pack(keys, key),
+            |value| {
+                self.pack_order_key(row, value);
+                row.pack(payload, value);
+            },
+            time,
+            diff,
+        )
+    }
+
+    fn is_one_to_one(&self) -> bool {
+        true
     }
 }
 
@@ -142,19 +158,22 @@ impl RowOrder {
         &mut self,
         value: impl Fn(usize, usize) -> Datum<'a>,
         pack_row: impl Fn(&mut RowPacker),
-    ) -> RowRef<'_> {
+    ) -> &mut OrderKey {
         self.key.begin(0);
         for (at, term) in self.terms.iter().enumerate() {
             self.key
-                .push(value(at, term.column), term.desc, term.nulls_last);
+                .push(&value(at, term.column), term.desc, term.nulls_last);
         }
         if fault_injection::is("h25") {
             let mut row = RowPacker::new();
             pack_row(&mut row);
-            self.key
-                .push(Datum::MzTimestamp(by_chance(row.as_row_ref())), false, true);
+            self.key.push(
+                &Datum::MzTimestamp(by_chance(row.as_row_ref())),
+                false,
+                true,
+            );
         }
-        self.key.finish_with(pack_row)
+        &mut self.key
     }
 }
 
@@ -269,10 +288,13 @@ impl GroupLogic for TopK {
         let head = state.head.get_or_insert_with(|| Head::new(self.head_rows));
         match &mut self.order {
             Some(order) => head.add(
-                order.encode(
-                    |_, column| row.column(column),
-                    |packer| packer.extend_row(row),
-                ),
+                order
+                    .encode(
+                        |_, column| row.column(column),
+                        |packer| packer.extend_row(row),
+                    )
+                    .finish_row(row)
+                    .as_ref(),
                 diff,
             ),
             None => head.add(row, diff),
@@ -303,7 +325,7 @@ impl GroupLogic for TopK {
         let error = self.select_or_fail(key, state);
         if self.output.list() != state.output.list() {
             for (row, diff) in difference(state.output.list(), self.output.list()) {
-                out.oks.push((row.to_row(), time, diff));
+                out.oks.push_row(row, time, diff);
             }
             state.output = self.output.list().into();
         }

@@ -39,10 +39,13 @@ mod tests;
 mod totals;
 mod values;
 
+use crate::data::ordered;
 use crate::data::types::*;
+use crate::operator::channel::KeyedRows;
 use crate::operator::groups::{GroupLogic, maintain};
 use crate::operator::keying::Keying;
-use crate::operator::ok_err::Changes;
+use crate::operator::outputs::Changes;
+use crate::operator::presorting::presorted;
 use crate::operator::reduce::compose;
 use crate::trace::footprint::{Footprint, NegativeCounter};
 use extent::Extent;
@@ -63,11 +66,11 @@ use values::Computation;
 /// Derives the input of [`window`] from the output of an MFP.
 pub fn keying(input: &Mfp, plan: &WindowPlan) -> Keying {
     let columns = plan.partition_key.iter().copied().chain(0..plan.arity);
-    Keying::split(
-        &compose(input, &Vec::from_iter(columns.map(ScalarExpr::Column))),
-        plan.partition_key.len(),
-        false,
-    )
+    let mfp = compose(input, &Vec::from_iter(columns.map(ScalarExpr::Column)));
+    match &plan.order_key[..] {
+        [] => Keying::split(&mfp, plan.partition_key.len(), false),
+        order => presorted(mfp, plan.partition_key.len(), order),
+    }
 }
 
 /// The rows with the functions' values, and errors. Rows that the MFP `above` drops may be missing.
@@ -78,7 +81,10 @@ pub fn window<'s>(
     footprint: &Footprint,
     name: &str,
 ) -> (Rows<'s>, Rows<'s>) {
-    let logic = Windows::new(plan, above, footprint.negative_counter());
+    let logic = Windows {
+        is_presorted: !plan.order_key.is_empty(),
+        ..Windows::new(plan, above, footprint.negative_counter())
+    };
     maintain(keyed, logic, footprint, name)
 }
 
@@ -115,6 +121,8 @@ const ROWS_PER_CHANGE_MIN: usize = 32;
 
 struct Windows {
     shape: Shape,
+    /// Whether rows arrive with order keys.
+    is_presorted: bool,
     packer: RowPacker,
 }
 
@@ -203,6 +211,7 @@ impl Windows {
                 rows_per_change_min: ROWS_PER_CHANGE_MIN,
                 negative_counter,
             },
+            is_presorted: false,
             packer: RowPacker::new(),
         }
     }
@@ -325,6 +334,11 @@ impl GroupLogic for Windows {
     // Under a rank limit, a loaded state may have emitted other rows beyond the limit than the
     // original one. That does no harm, because the consumer drops them.
     fn apply_row(&mut self, state: &mut Partition, row: RowRef<'_>, diff: WideDiff) {
+        let row = if self.is_presorted {
+            ordered::payload(row)
+        } else {
+            row
+        };
         let row = row.to_row();
         let may_fail =
             matches!(&self.shape.strategy, Strategy::Head(limit) if limit.may_overflow(&row));

@@ -47,11 +47,11 @@ use crate::data::types::*;
 use crate::operator::arrange::{Arrangement, arrange_keyed, flatten, split_rows};
 use crate::operator::half_join::{Ties, half_join};
 use crate::operator::join::{compile_stage, join_stage};
-use crate::operator::ok_err::union;
-use crate::operator::range_join::range_join;
+use crate::operator::range_join::{self, range_join};
+use crate::operator::stateless::union;
 use crate::render::{Bundle, Context, RenderError};
 use plan::Mfp;
-use plan::lir::{DeltaPath, JoinPlan, JoinStage, KeyValPermutation, Node};
+use plan::lir::{DeltaPath, JoinPlan, JoinStage, KeyValPermutation, Node, RangeJoin};
 use std::rc::Rc;
 
 pub fn render<'s>(
@@ -59,6 +59,34 @@ pub fn render<'s>(
     inputs: &[Node],
     plan: &JoinPlan,
 ) -> Result<Bundle<'s>, RenderError> {
+    let mut errs = vec![];
+    let rows = match plan {
+        JoinPlan::Linear {
+            start,
+            initial,
+            stages,
+        } => {
+            let inputs = render_inputs(cx, inputs, plan, &mut errs)?;
+            linear(cx, &inputs, *start, initial, stages, &mut errs)?
+        }
+        JoinPlan::Range(join) => range(cx, inputs, join, &mut errs)?,
+        JoinPlan::Delta { paths } => {
+            let (inputs, mut parts) = (render_inputs(cx, inputs, plan, &mut errs)?, vec![]);
+            for path in paths {
+                parts.push(delta_path(cx, &inputs, path, &mut errs)?);
+            }
+            union(cx.scope, parts)
+        }
+    };
+    Ok(Bundle::from_rows(rows, errs))
+}
+
+fn render_inputs<'s>(
+    cx: &mut Context<'s>,
+    inputs: &[Node],
+    plan: &JoinPlan,
+    errs: &mut Vec<Rows<'s>>,
+) -> Result<Vec<Bundle<'s>>, RenderError> {
     let own_start = own_start(cx, inputs, plan);
     let mut bundles = vec![];
     for (i, input) in inputs.iter().enumerate() {
@@ -67,33 +95,27 @@ pub fn render<'s>(
             Some(_) | None => cx.render(input)?,
         });
     }
-    let inputs = bundles;
-    let mut errs: Vec<Rows<'s>> = inputs.iter().flat_map(|b| b.errs.clone()).collect();
-    let rows = match plan {
-        JoinPlan::Linear {
-            start,
-            initial,
-            stages,
-        } => linear(cx, &inputs, *start, initial, stages, &mut errs)?,
-        JoinPlan::Range(join) => {
-            let name = cx.operator_name("range join");
-            let mut sides = vec![];
-            for (input, arity) in inputs.iter().zip(join.arities) {
-                let all = Mfp::identity(arity);
-                sides.push(cx.rows_through(input, &all, "range join input", &mut errs)?);
-            }
-            let rows = range_join(sides, join, &cx.footprint, &name, &mut errs);
-            cx.delayed(rows, &join.closure)
-        }
-        JoinPlan::Delta { paths } => {
-            let mut parts = vec![];
-            for path in paths {
-                parts.push(delta_path(cx, &inputs, path, &mut errs)?);
-            }
-            union(cx.scope, parts)
-        }
-    };
-    Ok(Bundle::from_rows(rows, errs))
+    errs.extend(bundles.iter().flat_map(|bundle| bundle.errs.clone()));
+    Ok(bundles)
+}
+
+fn range<'s>(
+    cx: &mut Context<'s>,
+    inputs: &[Node],
+    join: &RangeJoin,
+    errs: &mut Vec<Rows<'s>>,
+) -> Result<Rows<'s>, RenderError> {
+    let (name, mut sides) = (cx.operator_name("range join"), vec![]);
+    for (side, input) in inputs.iter().enumerate() {
+        let (keyed, key_errs) = cx.keyed(input, join.arities[side], &name, &|mfp| {
+            range_join::keying(mfp, join, side)
+        })?;
+        sides.extend(keyed.into_iter().flatten());
+        errs.extend(key_errs);
+    }
+    let (rows, join_errs) = range_join(sides, join, &cx.footprint, &name);
+    errs.push(join_errs);
+    Ok(cx.delayed(rows, &join.closure))
 }
 
 /// If no other operator reads the start of the join, its rows are split into the first stage's key
@@ -174,7 +196,7 @@ fn linear<'s>(
             }
         };
         let (rows, stage_errs) = join_stage(&streamed, lookup, stage, &name, shared);
-        errs.push(stage_errs);
+        errs.extend(stage_errs);
         stream = Stream::Rows(cx.delayed(rows, &stage.closure));
     }
     match stream {
@@ -198,7 +220,7 @@ fn delta_path<'s>(
         .ok_or(RenderError::MissingArrangement)?;
     let name = cx.operator_name(&format!("delta path {}", path.source));
     let (rows, source_errs) = flatten(source, &path.initial, None, &name);
-    errs.push(source_errs);
+    errs.extend(source_errs);
     let mut rows = cx.delayed(rows, &path.initial);
     for stage in &path.stages {
         let name = cx.operator_name(&format!("delta path {} to {}", path.source, stage.lookup));
@@ -216,7 +238,7 @@ fn delta_path<'s>(
         let closure = compile_stage(&split, &lookup.split, stage);
         let (joined, stage_errs) =
             half_join(keyed, lookup, ties, closure, cx.as_of, &cx.footprint, &name);
-        errs.push(stage_errs);
+        errs.extend(stage_errs);
         rows = cx.delayed(joined, &stage.closure);
     }
     Ok(rows)

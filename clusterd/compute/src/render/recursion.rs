@@ -40,7 +40,8 @@ mod operator;
 mod rows;
 
 use crate::config::MEMORY_BYTES;
-use crate::data::types::Rows;
+use crate::data::types::{Rows, Updates};
+use crate::operator::stateless::map_messages;
 use crate::render::{Bundle, Context, RenderError};
 use egress::Egress;
 use groups::Groups;
@@ -53,7 +54,6 @@ use plan::{Mfp, ScalarExpr};
 use rows::{FlatMap, KeyBy, Map, Scale};
 use std::collections::BTreeMap;
 use timely::dataflow::Scope;
-use timely::dataflow::operators::vec::Map as _;
 use timely::dataflow::operators::{ConnectLoop, Enter, Feedback, Leave};
 
 /// The sum of these streams.
@@ -100,8 +100,13 @@ pub fn render<'s>(
         exceeded.clone().connect_loop(report);
 
         let [result, errors, exceeded] = [result, errors, exceeded].map(|changes| {
-            let changes = changes.leave(outer);
-            changes.map(|change| (change.row, change.time.0, change.diff))
+            map_messages(changes.leave(outer), "Leave", |changes| {
+                let mut updates = Updates::default();
+                for change in changes {
+                    updates.push_row(change.row.as_ref(), change.time.0, change.diff);
+                }
+                updates
+            })
         });
         let mut errs = body.outer_errors;
         errs.extend([errors, exceeded]);
@@ -211,7 +216,12 @@ impl<'i> Body<'_, '_, 'i> {
     fn enter(&mut self, id: u64) -> Result<Collection<'i>, RenderError> {
         let (rows, errs) = self.cx.rows(&Node::Get { id: Id::Local(id) })?;
         self.outer_errors.extend(errs);
-        let changes = rows.map(|(row, time, diff)| Change::new(row, (time, 0), diff));
+        let changes =
+            map_messages(rows, "Enter", |updates| {
+                Vec::from_iter(updates.iter().map(|update| {
+                    Change::new(update.value.to_row(), (update.time, 0), update.diff)
+                }))
+            });
         let changes = changes.enter(self.scope);
         self.entered.push(changes.clone());
         self.bindings.insert(id, vec![changes.clone()]);

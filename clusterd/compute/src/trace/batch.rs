@@ -7,6 +7,7 @@ mod merge;
 mod positions;
 mod runs;
 mod shared;
+mod sort;
 
 use crate::data::key::KeyRef;
 use crate::data::rows::{Ends, KeyContainer, PrefixedBytes, RowContainer, trim};

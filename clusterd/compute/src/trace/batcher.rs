@@ -10,11 +10,10 @@
 mod runs;
 
 use super::TraceBatch;
-use super::batch::{NewCombiner, span};
+use super::batch::{NewCombiner, UpdateBuffer, span};
 use super::budget::{Account, PauseGuard, Usage};
 use super::resources::Resources;
-use crate::data::chunked_vec::ChunkedVec;
-use crate::data::types::{KeyedUpdate, T};
+use crate::data::types::{T, Update, Updates};
 use crate::pace::{self, Slice, Stall};
 use runs::Runs;
 use std::collections::BTreeMap;
@@ -43,7 +42,7 @@ struct Waiting {
     /// Ordered by time.
     sorted: Vec<(T, Runs)>,
     /// Updates of other times, and their number at each.
-    others: Unsorted,
+    others: UpdateBuffer,
     counts: BTreeMap<T, usize>,
 }
 
@@ -53,65 +52,46 @@ struct Sealing {
     /// None: the batch is the last one.
     upper: Option<T>,
     /// Updates whose times still have to be compared with `upper`.
-    sifted: Unsorted,
+    sifted: UpdateBuffer,
     /// Runs that are still to be appended to `runs`.
     further: Vec<Runs>,
     runs: Runs,
 }
 
-#[derive(Default)]
-struct Unsorted {
-    updates: ChunkedVec<KeyedUpdate>,
-    /// Heap bytes of the rows, without the updates themselves.
-    bytes: usize,
-}
-
-/// Heap bytes of the update's rows.
-fn row_bytes(((key, value), _, _): &KeyedUpdate) -> usize {
-    key.heap_bytes() + value.heap_bytes()
-}
-
-impl Unsorted {
-    fn push(&mut self, update: KeyedUpdate) {
-        self.bytes += row_bytes(&update);
-        self.updates.push(update);
-    }
-
-    fn take_chunk(&mut self) -> Option<Vec<KeyedUpdate>> {
-        let chunk = self.updates.take_chunk()?;
-        self.bytes -= chunk.iter().map(row_bytes).sum::<usize>();
-        Some(chunk)
-    }
-
-    fn heap_bytes(&self) -> usize {
-        self.updates.len() * size_of::<KeyedUpdate>() + self.bytes
-    }
-}
-
 impl Waiting {
-    #[inline]
-    fn push(&mut self, update: KeyedUpdate) {
-        let at = match self
-            .sorted
-            .binary_search_by_key(&update.1, |(time, _)| *time)
-        {
-            Ok(at) => at,
-            Err(_) if !self.sorted.is_empty() && self.count(update.1) < SORTED_TIME_UPDATES => {
-                return self.others.push(update);
-            }
-            Err(at) => {
-                self.sorted.insert(at, (update.1, Runs::default()));
-                at
-            }
-        };
-        self.sorted[at].1.push(&update);
+    fn push(&mut self, update: Update<'_>) {
+        match self.runs_at(update.time, 1) {
+            Some(runs) => runs.push(update),
+            None => self.others.push(update),
+        }
     }
 
-    /// Counts one more unsorted update at this time, and returns their number.
-    fn count(&mut self, time: T) -> usize {
-        let count = self.counts.entry(time).or_default();
-        *count += 1;
-        *count
+    fn append(&mut self, updates: Updates) {
+        match updates
+            .only_time()
+            .map(|time| self.runs_at(time, updates.len()))
+        {
+            Some(Some(runs)) => runs.push_message(updates),
+            Some(None) => updates.iter().for_each(|update| self.others.push(update)),
+            None => updates.iter().for_each(|update| self.push(update)),
+        }
+    }
+
+    /// The runs for so many updates at a time. `None`: they have been counted among the others.
+    #[inline]
+    fn runs_at(&mut self, time: T, updates: usize) -> Option<&mut Runs> {
+        let at = self.sorted.partition_point(|(other, _)| *other < time);
+        if self.sorted.get(at).is_none_or(|(other, _)| *other != time) {
+            if !self.sorted.is_empty() {
+                let count = self.counts.entry(time).or_default();
+                *count += updates;
+                if *count < SORTED_TIME_UPDATES {
+                    return None;
+                }
+            }
+            self.sorted.insert(at, (time, Runs::default()));
+        }
+        Some(&mut self.sorted[at].1)
     }
 
     fn runs(&mut self) -> impl Iterator<Item = &mut Runs> {
@@ -138,12 +118,14 @@ impl Batcher {
     }
 
     /// The updates of a dropped dataflow are discarded.
-    pub fn push(&mut self, updates: impl IntoIterator<Item = KeyedUpdate>) {
+    pub fn append(&mut self, updates: Updates) {
         if !self.resources.is_dropped() {
-            updates
-                .into_iter()
-                .for_each(|update| self.waiting.push(update));
+            self.waiting.append(updates);
         }
+    }
+
+    pub fn push(&mut self, update: Update<'_>) {
+        self.waiting.push(update);
     }
 
     /// Consolidates if many updates wait.
@@ -204,11 +186,11 @@ impl Batcher {
     pub fn resume_work(&mut self, slice: &mut Slice<'_>) -> Result<TraceBatch, Stall> {
         self.discard_if_dropped();
         let sealing = self.sealing.as_mut().expect("a batch has been started");
-        while sealing.sifted.updates.len() > 0 {
+        while !sealing.sifted.is_empty() {
             slice.next_piece()?;
-            for update in sealing.sifted.take_chunk().into_iter().flatten() {
-                if sealing.upper.is_none_or(|upper| update.1 < upper) {
-                    sealing.runs.push(&update);
+            for update in sealing.sifted.pop().unwrap_or_default().iter() {
+                if sealing.upper.is_none_or(|upper| update.time < upper) {
+                    sealing.runs.push(update);
                 } else {
                     self.waiting.push(update);
                 }
@@ -243,7 +225,7 @@ impl Batcher {
         sorted.find_map(|(time, runs)| (*time > after && is_large(runs)).then_some(*time))
     }
 
-    /// Moves runs to disk if memory is short, and reports the memory in use, including `coming` updates
+    /// Moves runs to disk if memory is short, and reports the memory in use, including `coming` bytes
     /// that are still in the operator's inbox. It must end every activation of the operator.
     pub fn account_memory(&mut self, coming: usize) {
         self.discard_if_dropped();
@@ -279,22 +261,23 @@ impl Batcher {
 
     fn usage(&self, coming: usize) -> Usage {
         let mut total = Usage {
-            memory_bytes: coming * size_of::<KeyedUpdate>(),
+            memory_bytes: coming,
             ..Usage::default()
         };
-        let mut add = |unsorted: &Unsorted, runs: &mut dyn Iterator<Item = &Runs>, is_evictable| {
-            total.memory_bytes += unsorted.heap_bytes();
-            for usage in runs.map(Runs::usage) {
-                total.memory_bytes += usage.memory_bytes;
-                total.evictable_bytes += if is_evictable {
-                    usage.evictable_bytes
-                } else {
-                    0
-                };
-                total.writing_bytes += usage.writing_bytes;
-                total.disk_bytes += usage.disk_bytes;
-            }
-        };
+        let mut add =
+            |unsorted: &UpdateBuffer, runs: &mut dyn Iterator<Item = &Runs>, is_evictable| {
+                total.memory_bytes += unsorted.heap_bytes();
+                for usage in runs.map(Runs::usage) {
+                    total.memory_bytes += usage.memory_bytes;
+                    total.evictable_bytes += if is_evictable {
+                        usage.evictable_bytes
+                    } else {
+                        0
+                    };
+                    total.writing_bytes += usage.writing_bytes;
+                    total.disk_bytes += usage.disk_bytes;
+                }
+            };
         add(
             &self.waiting.others,
             &mut self.waiting.sorted.iter().map(|(_, runs)| runs),
@@ -315,7 +298,7 @@ impl Batcher {
 mod tests {
     use super::runs::CONSOLIDATE_MIN;
     use super::*;
-    use crate::data::types::WideDiff;
+    use crate::data::types::{KeyedUpdate, WideDiff};
     use crate::random::Random;
     use crate::trace::footprint::Footprint;
     use differential_dataflow::trace::BatchReader;
@@ -324,6 +307,13 @@ mod tests {
 
     /// Updates in a message.
     const CHUNK: usize = 1 << 11;
+
+    fn message(updates: &[KeyedUpdate]) -> Updates {
+        updates
+            .iter()
+            .map(|((key, value), time, diff)| Update::new(key, value.as_ref(), *time, *diff))
+            .collect()
+    }
 
     #[test]
     fn nothing_is_merged_for_a_dropped_dataflow() {
@@ -334,7 +324,7 @@ mod tests {
             ((key, Row::empty()), 0, WideDiff::ONE)
         };
         for first in (0..2 * CONSOLIDATE_MIN).step_by(CHUNK) {
-            batcher.push((first..first + CHUNK).map(update));
+            batcher.append(message(&Vec::from_iter((first..first + CHUNK).map(update))));
         }
         assert!(
             batcher.tidy(&mut Slice::of_pieces(3)).is_err(),
@@ -374,7 +364,7 @@ mod tests {
                 let updates: Vec<KeyedUpdate> = updates.collect();
                 all.extend(updates.iter().cloned());
                 for chunk in updates.chunks(1000) {
-                    batcher.push(chunk.to_vec());
+                    batcher.append(message(chunk));
                     let _ = batcher.tidy(&mut Slice::of_pieces(1));
                 }
                 let upper = (round < 3).then_some(lower + 1 + next(4));
@@ -384,7 +374,7 @@ mod tests {
                     if let Some(upper) = upper {
                         let update = ((key(next(9)), one(1)), upper + next(2), WideDiff::ONE);
                         all.push(update.clone());
-                        batcher.push(vec![update]);
+                        batcher.append(message(&[update]));
                     }
                     if let Ok(TraceBatch::Memory(batch)) =
                         batcher.resume_work(&mut Slice::of_pieces(1 + next(3)))

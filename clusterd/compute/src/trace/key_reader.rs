@@ -3,7 +3,8 @@
 use super::RowBatch;
 use super::chunks::Chunks;
 use crate::data::key::KeyRef;
-use crate::data::rows::PrefixedBytes;
+use crate::data::ordered;
+use crate::data::rows::{PrefixedBytes, partition_point};
 use crate::data::types::{T, WideDiff};
 use crate::pace::Stall;
 use differential_dataflow::trace::implementations::BatchContainer;
@@ -86,6 +87,33 @@ impl KeyReader {
         })
     }
 
+    /// As `read`. If `see` returns false, the rest of its value's section (see `ordered`) may be skipped.
+    pub fn read_sections(
+        &mut self,
+        key: KeyRef<'_>,
+        steps: &mut usize,
+        mut see: impl FnMut(RowRef<'_>, &[(T, WideDiff)]) -> bool,
+    ) -> Result<bool, Stall> {
+        loop {
+            let mut skipped = None;
+            let is_done = self.read_while((key, None), steps, |value, updates| {
+                skipped = (!see(value, updates)).then(|| ordered::section(value));
+                skipped.is_none()
+            })?;
+            let Some(section) = skipped else {
+                return Ok(is_done);
+            };
+            self.open.retain_mut(|OpenKey { batch, values, .. }| {
+                let is_skipped =
+                    |at| ordered::section(self.chunk[*batch].vals.index(at)) <= section;
+                !is_skipped(values.end - 1) && {
+                    values.start = partition_point(values.clone(), is_skipped);
+                    true
+                }
+            });
+        }
+    }
+
     /// As `read`, from a value on. The one for which `see` returns false is the last that is consumed.
     pub fn read_while(
         &mut self,
@@ -147,17 +175,10 @@ impl KeyReader {
         self.open.clear();
         for (number, (batch, at)) in self.chunk.iter().zip(&mut self.next_keys).enumerate() {
             let keys = &batch.keys;
-            let order_at = |at| {
-                if at < keys.len() {
-                    keys.prefixed(at).compare(key)
-                } else {
-                    Ordering::Greater
-                }
-            };
-            let mut order = order_at(*at);
+            let mut order = keys.compare_at(*at, key);
             if order.is_lt() {
                 *at = keys.seek(*at + 1..keys.len(), key);
-                order = order_at(*at);
+                order = keys.compare_at(*at, key);
             }
             if order.is_eq() {
                 self.open.push(OpenKey {
@@ -179,33 +200,40 @@ impl KeyReader {
     }
 
     /// The least unread value of the open key, with its updates from all batches, the oldest first.
-    #[inline]
+    #[inline(always)]
     fn take_value(&mut self) -> (RowRef<'_>, &[(T, WideDiff)]) {
-        let chunk = &self.chunk;
-        if let [OpenKey { batch, values, .. }] = &mut self.open[..] {
-            let (batch, at) = (&chunk[*batch], values.start);
-            values.start += 1;
-            if values.start == values.end {
-                self.open.clear();
-            }
-            self.updates.clear();
-            for update in batch.updates_of(at) {
-                self.updates.push(update);
-            }
-            return (batch.vals.index(at), &self.updates);
+        let [OpenKey { batch, values, .. }] = &mut self.open[..] else {
+            return self.take_least_value();
+        };
+        let (batch, at) = (&self.chunk[*batch], values.start);
+        values.start += 1;
+        if values.start == values.end {
+            self.open.clear();
         }
+        self.updates.clear();
+        for update in batch.updates_of(at) {
+            self.updates.push(update);
+        }
+        (batch.vals.index(at), &self.updates)
+    }
+
+    /// As `take_value`, for a key that several batches have.
+    fn take_least_value(&mut self) -> (RowRef<'_>, &[(T, WideDiff)]) {
+        let chunk = &self.chunk;
         let head = |open: &OpenKey| chunk[open.batch].vals.prefixed(open.values.start);
-        let least = self
-            .open
-            .iter()
-            .min_by(|a, b| head(a).compare(head(b)))
-            .expect("a key is open");
+        let (mut least, mut value, mut repeats) = (&self.open[0], head(&self.open[0]), false);
+        for open in &self.open[1..] {
+            let other = chunk[open.batch].vals.prefixed(open.values.start);
+            match other.compare(value) {
+                Ordering::Less => (least, value, repeats) = (open, other, false),
+                Ordering::Equal => repeats = true,
+                Ordering::Greater => {}
+            }
+        }
         let (first, at) = (least.batch, least.values.start);
         self.updates.clear();
         self.open.retain_mut(|open| {
-            if open.batch == first
-                || open.batch > first && head(open).compare(chunk[first].vals.prefixed(at)).is_eq()
-            {
+            if open.batch == first || repeats && head(open).compare(value).is_eq() {
                 self.updates
                     .extend(chunk[open.batch].updates_of(open.values.start));
                 open.values.start += 1;

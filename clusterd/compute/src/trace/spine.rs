@@ -23,6 +23,7 @@ use crate::trace::footprint::Footprint;
 use crate::trace::form::Merging;
 use crate::trace::resources::Resources;
 use differential_dataflow::logging::Logger;
+use differential_dataflow::trace::implementations::BatchContainer;
 use differential_dataflow::trace::{Batch, BatchReader, ExertionLogic, Merger, Trace, TraceReader};
 use disk::DiskLayers;
 use std::rc::Rc;
@@ -39,13 +40,18 @@ const RETRACTED_PART: usize = 16;
 const NEIGHBOURS_MAX: usize = 8;
 /// See [`Layer::weight`].
 const TIERED_UPDATES_MIN: usize = 1 << 10;
-const WIDE_ROW_BYTES: usize = 96;
+const WIDE_KEY_BYTES: usize = 96;
+/// A merge of fewer bytes spends its time on allocations, so it waits for this many layers.
+const SMALL_MERGE_BYTES: usize = 32 << 10;
+const SMALL_MERGE_LAYERS: usize = 4;
 
 pub struct RowSpine {
     disk: DiskLayers,
     account: Rc<Account>,
     /// The batches after those of `disk`, ordered from oldest to newest.
     layers: Vec<Layer>,
+    /// The result of `next_job`, which every activation of the operator asks for.
+    job: Option<Job>,
     exertion: Exertion,
     /// The logical compaction frontier: earlier times need not be distinguished.
     logical: Antichain<T>,
@@ -86,12 +92,18 @@ impl Layer {
     }
 
     /// The newer updates that make a merge due. If they only add rows, it saves searches but no memory.
-    /// Wide rows cost more to copy than to search, so four such batches of a similar size may pile up.
+    /// A key with many bytes of rows costs more to copy than to search, so four such batches of a similar
+    /// size may pile up.
     fn weight(&self, only_adds: bool) -> usize {
-        let updates = self.len();
+        let (updates, keys) = (self.len(), || {
+            self.batches()
+                .filter_map(TraceBatch::in_memory)
+                .map(|batch| batch.keys.len())
+                .sum::<usize>()
+        });
         if only_adds
             && updates >= TIERED_UPDATES_MIN
-            && self.heap_bytes() >= updates * WIDE_ROW_BYTES
+            && self.heap_bytes() >= keys() * WIDE_KEY_BYTES
         {
             updates * 5 / 2
         } else {
@@ -134,6 +146,7 @@ impl RowSpine {
             disk: DiskLayers::new(resources),
             account: resources.new_account(),
             layers: vec![],
+            job: None,
             exertion,
             logical: minimum.clone(),
             physical: minimum.clone(),
@@ -147,7 +160,9 @@ impl RowSpine {
         self.upper.first().copied()
     }
 
-    fn report_usage(&self) {
+    /// Must follow each change of the layers that have updates, or of which of them are settled.
+    fn note_change(&mut self) {
+        self.job = self.next_job();
         let bytes = |layers: &[Layer]| layers.iter().map(Layer::heap_bytes).sum::<usize>();
         let (settled, unsettled) = self.layers.split_at(self.settled());
         let (evictable_bytes, writing_bytes) =
@@ -193,7 +208,10 @@ impl RowSpine {
     /// Number of layers that may be merged.
     fn settled(&self) -> usize {
         let settled = |layer: &Layer| PartialOrder::less_equal(layer.upper(), &self.physical);
-        self.layers.partition_point(settled)
+        self.layers
+            .iter()
+            .rposition(settled)
+            .map_or(0, |last| last + 1)
     }
 
     /// The next merge: the newest urgent one, otherwise the newest one that can wait.
@@ -201,6 +219,7 @@ impl RowSpine {
         let layers = &self.layers[..self.settled()];
         let mut older = layers.iter().filter(|layer| !layer.is_empty()).count();
         let (mut newer_updates, mut newer_retractions) = (0, 0);
+        let (mut count, mut bytes) = (0, 0);
         let mut newer = None;
         let mut idle = None;
         for (at, layer) in layers.iter().enumerate().rev() {
@@ -208,12 +227,14 @@ impl RowSpine {
                 continue;
             }
             older -= 1;
+            (count, bytes) = (count + 1, bytes + layer.heap_bytes());
             let only_adds = newer_retractions * RETRACTED_PART < newer_updates;
             let urgency = match self
                 .exertion
                 .urgency(older, layer.weight(only_adds), newer_updates)
             {
                 Urgency::WhenIdle if only_adds => Urgency::Never,
+                _ if count < SMALL_MERGE_LAYERS && bytes < SMALL_MERGE_BYTES => Urgency::Never,
                 urgency => urgency,
             };
             let is_whole = matches!(layer, Layer::Whole(_));
@@ -249,12 +270,12 @@ impl RowSpine {
         {
             return Urgency::Now;
         }
-        self.next_job().map_or(Urgency::Never, |job| job.urgency)
+        self.job.map_or(Urgency::Never, |job| job.urgency)
     }
 
     /// Merges approximately this many updates.
     fn work(&mut self, updates: usize) {
-        let Some(Job { layer, with, .. }) = self.next_job() else {
+        let Some(Job { layer, with, .. }) = self.job else {
             return;
         };
         let layer = with.map_or(layer, |newer| self.begin_merge(layer, newer));
@@ -264,6 +285,7 @@ impl RowSpine {
         if merging.resume_work(updates) {
             self.end_merge(layer);
         }
+        self.note_change();
     }
 
     /// The merge also takes the newer neighbours, and the older ones that would be due right after it.
@@ -325,7 +347,12 @@ impl RowSpine {
         }
     }
 
-    fn activate_if_needed(&self) {
+    /// Follows the insertion or the settling of the last layers. Most have no updates.
+    fn tidy(&mut self, has_updates: bool) {
+        self.join_empty();
+        if has_updates || self.job.is_some() {
+            self.note_change();
+        }
         if self.urgency() > Urgency::Never
             && let Some(activator) = &self.activator
         {
@@ -373,10 +400,12 @@ impl TraceReader for RowSpine {
 
     fn set_physical_compaction(&mut self, frontier: AntichainRef<'_, T>) {
         if self.physical.borrow() != frontier {
+            let before = self.settled();
             self.physical = frontier.to_owned();
-            self.join_empty();
-            self.report_usage();
-            self.activate_if_needed();
+            let has_updates = !self.layers[before..self.settled().max(before)]
+                .iter()
+                .all(Layer::is_empty);
+            self.tidy(has_updates);
         }
     }
 
@@ -409,9 +438,9 @@ impl Trace for RowSpine {
             let loaded = self.disk.take_step(step, &self.logical);
             self.layers.splice(..0, loaded.map(Layer::Whole));
         } else {
-            self.work(self.exertion.effort);
+            return self.work(self.exertion.effort);
         }
-        self.report_usage();
+        self.note_change();
     }
 
     fn set_exert_logic(&mut self, _: ExertionLogic) {}
@@ -424,10 +453,9 @@ impl Trace for RowSpine {
             "batches come without gap or overlap"
         );
         self.upper.clone_from(batch.upper());
+        let has_updates = !batch.is_empty();
         self.layers.push(Layer::Whole(batch));
-        self.join_empty();
-        self.report_usage();
-        self.activate_if_needed();
+        self.tidy(has_updates);
     }
 
     fn close(&mut self) {

@@ -112,6 +112,11 @@ impl ActiveSet {
         self.active.is_empty()
     }
 
+    /// The active dataflows, in the order of their turns.
+    pub fn ids(&self) -> Vec<GlobalId> {
+        self.active.values().copied().collect()
+    }
+
     /// The active dataflows.
     pub fn of<'a>(
         &'a self,

@@ -1,22 +1,19 @@
 //! Feeds table changes to the dataflows that read them.
 
 use super::last::{is_complete, is_temporary};
-use super::{ComputeWorker, Running};
+use super::{ComputeWorker, Running, is_active};
 use crate::data::types::T;
-use crate::feed::Written;
-use crate::feed::{TableChanges, TableScan, TableSnapshot};
+use crate::feed::{TableChanges, TableScan, TableSnapshot, Written};
 use crate::network::Halt;
 use crate::operator::import::ImportPort;
 use crate::operator::source::SourcePort;
 use crate::pace::is_piece_spent;
 use plan::lir::ExportKind;
-use repr::Row;
-use repr::{Diff, GlobalId, RowRef, ShardId, SqlError};
+use repr::{Diff, GlobalId, Row, RowRef, ShardId, SqlError};
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
-use storage::ReadAhead;
-use storage::WorkerShare;
+use storage::{ReadAhead, WorkerShare};
 
 /// The input of one dataflow for one table, with its queue of changes.
 pub struct Source {
@@ -63,6 +60,28 @@ const GROWTH_MAX: usize = 8;
 const BYTES_PER_PIECE: usize = 256 << 10;
 /// Bytes produced in a turn, so that downstream operators can consume them before there are more.
 const BYTES_PER_TURN: usize = 16 << 20;
+
+/// See [`ComputeWorker::feed`].
+const DATAFLOWS_IN_CACHE: usize = 4;
+
+/// The destination of the rows that one piece reads.
+struct PieceSink<'a> {
+    port: &'a mut SourcePort,
+    postponed: &'a mut VecDeque<(Row, T, Diff)>,
+    floor: T,
+}
+
+impl PieceSink<'_> {
+    #[inline(always)]
+    fn take(&mut self, row: RowRef<'_>, ts: T, diff: Diff) {
+        if is_piece_spent() {
+            std::hint::cold_path();
+            self.postponed.push_back((row.to_row(), ts, diff));
+        } else {
+            self.port.take(row, ts.max(self.floor), diff);
+        }
+    }
+}
 
 impl Source {
     pub fn new(
@@ -174,17 +193,15 @@ impl Source {
             ..
         } = self;
         let (rows, arity) = (*rows_per_piece, port.arity());
-        let mut take = |row: RowRef<'_>, ts: T, diff: Diff| {
-            if is_piece_spent() {
-                postponed.push_back((row.to_row(), ts, diff));
-            } else {
-                port.take(row, ts.max(floor), diff);
-            }
+        let mut sink = PieceSink {
+            port,
+            postponed,
+            floor,
         };
         Ok(if let Some(scan) = snapshot {
             let more = scan.next_chunk(rows, &mut |row, ts, diff| {
                 *seen += share.peers;
-                take(row, ts, diff);
+                sink.take(row, ts, diff);
             })?;
             !more
         } else if let Some(Commit { times, updates }) = commits.front() {
@@ -194,7 +211,7 @@ impl Source {
                     *rows_fed = piece.end;
                     updates.visit(piece, times.start, arity, &mut |row, ts, diff| {
                         if ts < times.end && share.takes(row) {
-                            take(row, ts, diff);
+                            sink.take(row, ts, diff);
                         }
                     });
                     *rows_fed == updates.rows()
@@ -204,7 +221,7 @@ impl Source {
                         .get_or_insert_with(|| ReadAhead::new(None, all, layout, arity, share));
                     !scan.next_chunk(rows, |row, ts, diff| {
                         if times.contains(&ts) {
-                            take(row, ts, diff);
+                            sink.take(row, ts, diff);
                         }
                     })?
                 }
@@ -321,15 +338,40 @@ impl ComputeWorker {
 
     /// Feeds waiting changes to the active dataflows, and advances their inputs. One whose inputs
     /// have a backlog is fed only in its turn.
+    ///
+    /// A change takes several steps. If each visited hundreds of dataflows, none would stay in the
+    /// processor's cache. So a few are finished before the next are fed, as long as their work is small.
     pub(super) fn feed(&mut self) {
         let upper = self.upper.get();
         let mut failures = vec![];
-        let mut feed = |running: &mut Running| running.feed(upper, &mut failures);
-        self.active.for_each(&mut self.dataflows, &mut feed);
-        self.retired.iter_mut().for_each(feed);
+        let active = self.active.ids();
+        let mut is_depth_first = active.len() > DATAFLOWS_IN_CACHE && self.peers.is_none();
+        for group in active.chunks(DATAFLOWS_IN_CACHE) {
+            for id in group {
+                self.dataflows
+                    .get_mut(id)
+                    .expect("an active dataflow is running")
+                    .feed(upper, &mut failures);
+            }
+            is_depth_first = is_depth_first && self.finish_small_work();
+        }
+        self.retired
+            .iter_mut()
+            .for_each(|running| running.feed(upper, &mut failures));
         for (id, error) in failures {
             self.fail_everywhere(id, error);
         }
+    }
+
+    /// Steps timely until it is idle, and answers peeks. Returns false if the work is not small.
+    fn finish_small_work(&mut self) -> bool {
+        let is_idle = self.pace.repeat_small_steps(|| {
+            self.timely.step();
+            is_active(&self.timely)
+        });
+        self.peeks.collect(&self.mailbox);
+        self.answer_peeks();
+        is_idle
     }
 
     /// Reports how many commits the slowest dataflow is behind, so that commits can wait for it.

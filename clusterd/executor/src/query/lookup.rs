@@ -6,15 +6,17 @@ use crate::query::view::TableView;
 use crate::query::{Rows, own_view};
 use batch_executor::{IndexKind, Next, OpenedIndex, PathChoice};
 use optimizer::optimize::{Execution, SelectExec, SelectPath, bind_block};
-use plan::mfp::{MfpPlan, MfpScratch};
+use plan::Mfp;
+use plan::mfp::MfpScratch;
 use repr::error::Result;
-use repr::{Row, ShardId};
+use repr::{Row, RowRef, ShardId};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::cost::is_cheap;
 use session::statement::output::{CHECK_BYTES, result_too_large};
 use session::statement::params::Params;
 use session::transaction::row_access::{CoveredBy, RowAccess};
+use std::sync::Arc;
 use table_engine::table::TableIndex;
 
 /// The memory that a row of the answer takes beyond its bytes.
@@ -24,22 +26,37 @@ const INDEX_ROWS_MAX: usize = 32;
 
 /// The rows with these keys of a key space, after a block.
 pub(super) fn look_up(
-    attempt: &Attempt<'_>,
+    attempt: &mut Attempt<'_>,
     view: &TableView,
     (shard, space): (ShardId, u32),
     keys: &[Row],
-    block: &MfpPlan,
+    mfp: &Arc<Mfp>,
     bytes_max: u64,
 ) -> Result<Rows> {
+    // An MFP that was bound for this statement alone takes longer to prepare than to interpret once.
+    // But only a prepared one skips the expressions of a row that a later predicate drops.
+    let is_plain =
+        mfp.temporal.is_empty() && (mfp.predicates.is_empty() || mfp.expressions.is_empty());
+    let is_used_once = is_plain && keys.len() == 1 && Arc::strong_count(mfp) == 1;
+    let (block, mut scratch) = (
+        (!is_used_once).then(|| attempt.prepared_block(mfp)),
+        MfpScratch::new(),
+    );
+    let mut evaluate = |row: RowRef<'_>| match &block {
+        Some(block) => block.evaluate(row, &mut scratch),
+        None => Ok(mfp
+            .eval_temporal(&attempt.context.eval, &row.unpack())?
+            .map(|(row, _)| row)),
+    };
     let table = view.check(shard)?.read(CoveredBy::QueryPlan);
-    let (mut rows, mut scratch, mut failure) = (vec![], MfpScratch::new(), None);
+    let (mut rows, mut failure) = (vec![], None);
     let (mut bytes, mut checked, mut reservation) = (0, 0, None);
     for key in keys {
         table.lookup(
             space as usize,
             key.as_ref(),
             view.ts,
-            |row, diff| match block.evaluate(row, &mut scratch) {
+            |row, diff| match evaluate(row) {
                 Ok(Some(row)) => {
                     bytes += row.byte_len() as u64 + ROW_BYTES;
                     rows.push((row, diff));

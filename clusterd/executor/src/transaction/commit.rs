@@ -1,15 +1,13 @@
 //! The commit: sends a transaction to the log, and turns its outcome into that of the statement.
 
 use protocol::monitoring::LoadPhase;
-use session::Attempt;
 
 use crate::transaction::claims::{commit_locks, locked_by_others};
 use crate::transaction::durable_locks::locks_held;
 
 use crate::transaction::slots::{drop_slots, slots_of_dropped};
 use crate::transaction::temporary::{created_schema, drop_temporary_tables};
-use crate::transaction::{conflict, rejection, stage};
-use crate::transaction::{legacy_locks, locks};
+use crate::transaction::{conflict, legacy_locks, locks, rejection, stage};
 use catalog::ItemKind;
 use node::env::commit::txn_bytes;
 use node::maintenance::{build_trees, lacking_trees};
@@ -19,10 +17,10 @@ use repr::{GlobalId, Notice, ShardId, SqlError, SqlState};
 use session::registry::Committing;
 
 use session::adapter::notification_hub::lost_locks;
-use session::audit;
 use session::rights::rights_check;
 use session::transaction::failure::{Failure, LockRetry, ReadConflict, WantedLocks};
 use session::transaction::{Transaction, TransactionBlock};
+use session::{Attempt, audit};
 use state::command::{CatalogOp, Check};
 use state::lock::{Lock, LockMode, NotLocked, Unlock};
 use state::{Outcome, Txn};
@@ -99,7 +97,8 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
     let slots = slots_of_dropped(attempt.adapter, &txn.catalog_ops);
     // A transaction that is not run again keeps a copy, which it sends after it has waited for its
     // locks.
-    let spare = (!attempt.txn.is_retried() && !unlocked.locks.is_empty()).then(|| txn.clone());
+    let spare =
+        (!attempt.txn.is_retried() && !unlocked.locks.is_empty()).then(|| Box::new(txn.clone()));
     let (mut outcome, mut committing) = propose(attempt, txn).await?;
     if let (Outcome::NotLocked(NotLocked::Taken), Some(mut txn)) = (&outcome, spare) {
         drop(committing);
@@ -107,7 +106,7 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
         Box::pin(wait_at_commit(attempt, WantedLocks { locks, ..unlocked })).await?;
         txn.checks.remove(0);
         txn.token = attempt.next_token();
-        (outcome, committing) = Box::pin(propose(attempt, txn)).await?;
+        (outcome, committing) = Box::pin(propose(attempt, *txn)).await?;
     }
     let failed = match outcome {
         Outcome::Committed { ts } => {
@@ -115,7 +114,7 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
             audit::log(&events);
             if hears_itself {
                 // As in PostgreSQL, a client gets its own notifications before its next statement.
-                let _ = attempt.adapter.env.wait_for_time(ts).await;
+                let _ = Box::pin(attempt.adapter.env.wait_for_time(ts)).await;
             }
             if let Some(schema) = temporary_schema {
                 attempt.context.note_temporary_schema(schema, ts);
@@ -179,7 +178,7 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
         Box::pin(wait_for_trees(attempt, before)).await;
     }
     if failed.is_none() && !indexes.is_empty() {
-        attempt.adapter.clusters.settle_indexes(&indexes).await;
+        Box::pin(attempt.adapter.clusters.settle_indexes(&indexes)).await;
     }
     if failed.is_none() && !slots.is_empty() {
         Box::pin(drop_slots(attempt.adapter, attempt.messages, slots)).await;

@@ -282,6 +282,11 @@ impl Reader {
         let Some(end) = self.left().iter().position(|b| *b == 0) else {
             return Err(violation("invalid string in message").into());
         };
+        if end == 0 {
+            // Most portals have no name.
+            self.at += 1;
+            return Ok(String::new());
+        }
         let text = self.encoding.read(&self.left()[..end]);
         let text = text.map_err(Unreadable::NotText)?.into_owned();
         self.at += end + 1;

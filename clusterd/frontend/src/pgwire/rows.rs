@@ -41,8 +41,7 @@ pub fn data_row(
     out: &mut BytesMut,
 ) -> Result<()> {
     let start = out.len();
-    out.put_u8(b'D');
-    out.put_u32(0);
+    out.extend_from_slice(&[b'D', 0, 0, 0, 0]);
     out.put_i16(i16::try_from(desc.arity()).unwrap_or(i16::MAX));
     for (i, (datum, column)) in row.iter().zip(&desc.types).enumerate() {
         let format = format_of(formats, i);
@@ -70,8 +69,7 @@ pub fn data_row(
 /// Writes a message of this kind with the body that `body` writes.
 pub fn framed(kind: u8, out: &mut BytesMut, body: impl FnOnce(&mut BytesMut)) {
     let start = out.len();
-    out.put_u8(kind);
-    out.put_u32(0);
+    out.extend_from_slice(&[kind, 0, 0, 0, 0]);
     body(out);
     set_length(out, start);
 }

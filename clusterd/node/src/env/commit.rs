@@ -295,8 +295,8 @@ impl Committer {
 
     /// Commits one transaction. After an error, either nothing was sent or the outcome is unknown;
     /// the SQLSTATE tells which. The outcome is never `Stale`.
-    pub async fn commit(&self, txn: Txn) -> Result<Outcome> {
-        proofs::commit(self, txn).await
+    pub fn commit(&self, txn: Txn) -> impl Future<Output = Result<Outcome>> + Send {
+        proofs::commit(self, txn)
     }
 
     async fn commit_once(&self, txn: Txn) -> Result<Outcome> {

@@ -147,7 +147,7 @@ impl Lead {
         }
         self.check_has_replicas(version)?;
         let mut seen = self.seen.clone();
-        let reached = seen.wait_for(|seen| seen.ready && seen.catalog_version >= version);
+        let reached = Box::pin(seen.wait_for(|seen| seen.ready && seen.catalog_version >= version));
         tokio::select! {
             biased;
             reached = reached => reached.map(drop).map_err(|_| LeaderError::NotLeader(None)),

@@ -9,7 +9,8 @@ mod cache_budget;
 
 use super::Clusters;
 use super::local_cluster::placed_replicas;
-use crate::replica::memory::{NodeMemory, Running, release_free_memory};
+use crate::allocator::release_free_memory;
+use crate::replica::memory::{NodeMemory, Running};
 use crate::replica::process::Process;
 use cache_budget::CacheBudget;
 use compute::{DataflowUse, to_give_up};

@@ -60,13 +60,6 @@ pub fn default_limit(machine: &Memory) -> Option<u64> {
     Some(machine.total_bytes()? / 10 * LIMIT_TENTHS)
 }
 
-/// Makes the allocator return free memory to the system. By itself it only does so during
-/// allocations.
-pub fn release_free_memory() {
-    // SAFETY: the function takes no pointers and may be called on any thread at any time.
-    unsafe { libmimalloc_sys::mi_collect(true) }
-}
-
 impl NodeMemory {
     /// Reads the record that earlier processes left in the data directory.
     pub fn open(

@@ -48,6 +48,7 @@ impl LookupKeys {
     ///
     /// # Errors
     /// If an expression fails, or if there are too many keys.
+    #[inline]
     pub fn bind(&self, params: Params<'_>, ctx: &EvalCtx) -> Result<Vec<Row>, SqlError> {
         let arena = RowArena::new();
         let mut keys = match self {
@@ -117,6 +118,7 @@ impl LookupKeys {
 
 /// The value in the form that keys of this type have; `None` if no value of the type is equal to
 /// it.
+#[inline]
 pub fn key_datum<'a>(datum: Datum<'a>, ty: &SqlType, arena: &'a RowArena) -> Option<Datum<'a>> {
     match (datum, ty) {
         (Datum::Numeric(_) | Datum::Decimal(_), SqlType::Numeric(Some(typmod))) => {
@@ -140,6 +142,7 @@ pub fn key_datum<'a>(datum: Datum<'a>, ty: &SqlType, arena: &'a RowArena) -> Opt
 }
 
 /// The value of a key expression; `None` if it cannot match.
+#[inline]
 fn value<'a>(
     key: &'a KeyExpr,
     ty: &SqlType,
@@ -160,6 +163,7 @@ fn value<'a>(
     }
 }
 
+#[inline]
 fn param<'a>(params: Params<'a>, n: usize) -> Result<Datum<'a>, SqlError> {
     match params.get(n) {
         Some((row, _)) => Ok(row.iter().next().unwrap_or(Datum::Null)),
@@ -183,6 +187,7 @@ fn evaluate<'a>(
     Ok(arena.copy_datum(datum))
 }
 
+#[inline]
 fn product(
     columns: &[KeyColumn],
     types: &[SqlType],
@@ -242,6 +247,7 @@ fn product(
 
 /// The common case, one value per column, without intermediate vectors. The inner `None`: nothing
 /// can match.
+#[inline]
 fn single(
     columns: &[KeyColumn],
     types: &[SqlType],

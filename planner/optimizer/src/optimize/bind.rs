@@ -61,6 +61,7 @@ impl SelectExec {
     /// # Errors
     /// If an expression that gives a key fails, as evaluating the predicate would have, or if
     /// parameters are missing (08P01).
+    #[inline]
     pub fn bind(&self, params: Params<'_>, ctx: &EvalCtx) -> Result<BoundSelect, SqlError> {
         if params.len() < self.param_count {
             let message = format!(
@@ -122,6 +123,7 @@ impl SelectExec {
 
 impl BoundSelect {
     /// Replaces `mz_now()` by the time of the read.
+    #[inline]
     pub fn fix_time(&mut self, time: Timestamp) {
         match &mut self.path {
             BoundPath::Constant { .. } => {}
@@ -165,6 +167,7 @@ fn fix_block_time(mfp: &mut Arc<Mfp>, time: Timestamp) {
     }
 }
 
+#[inline]
 fn bind_mfp(mfp: &Arc<Mfp>, params: Params<'_>) -> Arc<Mfp> {
     let mut has_params = false;
     mfp.visit_expressions(&mut |e| has_params |= e.contains_param());
@@ -176,6 +179,7 @@ fn bind_mfp(mfp: &Arc<Mfp>, params: Params<'_>) -> Arc<Mfp> {
     Arc::new(bound)
 }
 
+#[inline]
 fn with_settings(mfp: Arc<Mfp>, settings: &FormatCtx) -> Arc<Mfp> {
     let mut depends = false;
     mfp.visit_expressions(&mut |e| depends |= e.session_dependent());

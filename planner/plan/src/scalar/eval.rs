@@ -73,8 +73,8 @@ impl ScalarExpr {
             ScalarExpr::Literal(Ok(row), _) => Ok(row.iter().next().unwrap_or(Datum::Null)),
             ScalarExpr::Literal(Err(error), _) => Err(error.clone()),
             ScalarExpr::Call { func, args, ty } => match func.def().kind {
-                Kind::Strict(f) => call(*func, f, true, args, ty, ctx, columns, arena),
-                Kind::NullAware(f) => call(*func, f, false, args, ty, ctx, columns, arena),
+                Kind::Strict(f) => call(func, f, true, args, ty, ctx, columns, arena),
+                Kind::NullAware(f) => call(func, f, false, args, ty, ctx, columns, arena),
                 Kind::Lazy(LazyKind::And) => connective(args, false, ctx, columns, arena),
                 Kind::Lazy(LazyKind::Or) => connective(args, true, ctx, columns, arena),
                 Kind::Lazy(LazyKind::Coalesce) => coalesce(args, ctx, columns, arena),
@@ -121,10 +121,36 @@ impl ScalarExpr {
     }
 }
 
+impl Func {
+    /// The result, of type `ty`, for arguments that have been evaluated. See [`ScalarExpr::eval`].
+    ///
+    /// # Errors
+    /// The errors of the function.
+    ///
+    /// # Panics
+    /// If the function is lazy.
+    #[inline(always)]
+    pub fn apply<'a>(
+        &self,
+        ctx: &EvalCtx,
+        ty: &SqlType,
+        values: &[Datum<'a>],
+        arena: &'a RowArena,
+    ) -> Result<Datum<'a>, SqlError> {
+        match self.def().kind {
+            Kind::Strict(_) if values.iter().any(|value| matches!(value, Datum::Null)) => {
+                Ok(Datum::Null)
+            }
+            Kind::Strict(f) | Kind::NullAware(f) => run(self, f, ctx, ty, values, arena),
+            Kind::Lazy(_) => panic!("a lazy function evaluates its own arguments"),
+        }
+    }
+}
+
 #[inline]
 #[expect(clippy::too_many_arguments, reason = "inlined into its one caller")]
 fn call<'a, C: Columns<'a> + ?Sized>(
-    func: Func,
+    func: &Func,
     f: EvalFn,
     strict: bool,
     args: &'a [ScalarExpr],
@@ -139,7 +165,7 @@ fn call<'a, C: Columns<'a> + ?Sized>(
             if strict && x.is_null() {
                 return Ok(Datum::Null);
             }
-            run(&func, f, ctx, ty, &[x], arena)
+            run(func, f, ctx, ty, &[x], arena)
         }
         [x, y] => {
             let values = [
@@ -149,7 +175,7 @@ fn call<'a, C: Columns<'a> + ?Sized>(
             if strict && (values[0].is_null() || values[1].is_null()) {
                 return Ok(Datum::Null);
             }
-            run(&func, f, ctx, ty, &values, arena)
+            run(func, f, ctx, ty, &values, arena)
         }
         [x, y, z] => {
             let values = [
@@ -160,7 +186,7 @@ fn call<'a, C: Columns<'a> + ?Sized>(
             if strict && values.iter().any(|v| v.is_null()) {
                 return Ok(Datum::Null);
             }
-            run(&func, f, ctx, ty, &values, arena)
+            run(func, f, ctx, ty, &values, arena)
         }
         _ => {
             let mut values: SmallVec<[Datum<'a>; 4]> = SmallVec::with_capacity(args.len());
@@ -170,7 +196,7 @@ fn call<'a, C: Columns<'a> + ?Sized>(
             if strict && values.iter().any(|v| v.is_null()) {
                 return Ok(Datum::Null);
             }
-            run(&func, f, ctx, ty, &values, arena)
+            run(func, f, ctx, ty, &values, arena)
         }
     }
 }
@@ -187,13 +213,14 @@ fn run<'a>(
 ) -> Result<Datum<'a>, SqlError> {
     // Most functions take time in proportion to their arguments, and do not report it themselves.
     for argument in values {
-        if let Datum::String(_)
-        | Datum::Bytes(_)
-        | Datum::Citext(_)
-        | Datum::Array(_)
-        | Datum::Jsonb(_) = argument
-            && argument.packed_bytes_max() > LONG_BYTES
-        {
+        let may_be_long = match argument {
+            Datum::String(text) => text.len() > LONG_BYTES,
+            other => matches!(
+                other,
+                Datum::Bytes(_) | Datum::Citext(_) | Datum::Array(_) | Datum::Jsonb(_)
+            ),
+        };
+        if may_be_long && argument.packed_bytes_max() > LONG_BYTES {
             unlimited_effort(argument.packed_bytes_max())?;
         }
     }

@@ -27,7 +27,7 @@ mod boolean;
 mod bytes;
 mod cast;
 mod compare;
-pub(crate) mod deferred;
+pub mod deferred;
 mod enumeration;
 mod inet;
 mod json;
@@ -351,10 +351,12 @@ impl Func {
         }
     }
 
+    #[inline]
     pub fn name(self) -> &'static str {
         self.def.name
     }
 
+    #[inline]
     pub fn def(self) -> &'static FuncDef {
         self.def
     }

@@ -114,6 +114,7 @@ fn digits(text: &[u8]) -> Option<i32> {
 }
 
 /// `YYYY-MM-DD`, by far the most common form.
+#[inline]
 pub(crate) fn parse_iso_date(text: &[u8]) -> Option<Date> {
     let [y1, y2, y3, y4, b'-', m1, m2, b'-', d1, d2] = *text else {
         return None;
@@ -124,7 +125,7 @@ pub(crate) fn parse_iso_date(text: &[u8]) -> Option<Date> {
 
 /// `YYYY-MM-DD[ HH:MM:SS[.ffffff][+HH[:MM]]]`: the local time and the seconds east of UTC. Text
 /// that does not look exactly like this, or is out of range, is left to the general parser.
-pub(crate) fn parse_iso_moment(text: &str) -> Option<(PgTimestamp, Option<i32>)> {
+pub fn parse_iso_moment(text: &str) -> Option<(PgTimestamp, Option<i32>)> {
     let (date, rest) = text.as_bytes().split_at_checked(10)?;
     let midnight = parse_iso_date(date)?.to_timestamp().ok()?;
     let [

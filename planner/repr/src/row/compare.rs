@@ -15,7 +15,7 @@ impl RowRef<'_> {
     ///
     /// # Panics
     /// If a row has no columns.
-    #[inline]
+    #[inline(always)]
     pub fn cmp_first_column(self, other: RowRef<'_>) -> Ordering {
         let (left_tag, left) = (self.bytes[0], &self.bytes[1..]);
         let (right_tag, right) = (other.bytes[0], &other.bytes[1..]);
@@ -31,9 +31,15 @@ impl RowRef<'_> {
                 let (left_length, right_length) = lengths(tag::STRING);
                 return left[..left_length].cmp(&right[..right_length]);
             }
-            _ => return self.column(0).cmp(&other.column(0)),
+            (tag::NULL, tag::NULL) => return Ordering::Equal,
+            _ => return self.cmp_first_datum(other),
         };
         load(left, left_length).cmp(&load(right, right_length))
+    }
+
+    #[inline(never)]
+    fn cmp_first_datum(self, other: RowRef<'_>) -> Ordering {
+        self.column(0).cmp(&other.column(0))
     }
 }
 

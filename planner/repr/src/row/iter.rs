@@ -25,7 +25,7 @@ impl<'a> DatumIter<'a> {
     }
 
     /// Steps over `n` datums, or to the end if there are fewer, without decoding.
-    #[inline]
+    #[inline(always)]
     pub fn skip_n(&mut self, n: usize) {
         let bytes = self.rest;
         let mut at = 0;
@@ -40,7 +40,7 @@ impl<'a> DatumIter<'a> {
     }
 
     /// Steps over `n` datums and returns them still packed, for [`super::RowPacker::push_packed`].
-    #[inline]
+    #[inline(always)]
     pub fn take_packed(&mut self, n: usize) -> RowRef<'a> {
         let before = self.rest;
         self.skip_n(n);
@@ -316,7 +316,7 @@ const BITS_OF_LENGTH: [(i64, i64); 9] = {
 };
 
 /// Fewer than eight bytes, padded with zeros.
-#[inline]
+#[inline(always)]
 fn load_tail(bytes: &[u8]) -> i64 {
     // Loads that may overlap: a loop would be mispredicted whenever the length changes.
     let byte = |at: usize| i64::from(bytes[at]) << (8 * at);

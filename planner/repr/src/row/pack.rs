@@ -1,6 +1,6 @@
 //! Packing datums into bytes.
 
-use crate::short_bytes::append;
+use crate::short_bytes::{append, append_tagged};
 use std::borrow::Borrow;
 
 use compact_bytes::CompactBytes;
@@ -19,6 +19,7 @@ pub struct RowPacker {
 
 impl RowPacker {
     /// An empty packer.
+    #[inline]
     pub fn new() -> RowPacker {
         RowPacker::default()
     }
@@ -75,14 +76,15 @@ impl RowPacker {
     /// As [`RowPacker::push`], for hot loops. It is inlined for the most frequent types, so only
     /// their branch remains where the type is known.
     #[inline(always)]
-    pub fn push_inline(&mut self, datum: Datum<'_>) {
-        match datum {
+    pub fn push_inline(&mut self, datum: &Datum<'_>) {
+        match *datum {
             Datum::Null => self.buffer.push(tag::NULL),
             Datum::Int32(v) => self.push_int(tag::INT32, i64::from(v)),
             Datum::Int64(v) => self.push_int(tag::INT64, v),
             Datum::Bytes(v) => self.push_by_length(tag::BYTES, tag::BYTES_LONG, v),
             Datum::String(v) => self.push_str(v),
-            other => self.push(other),
+            Datum::Timestamp(v) => self.push_fixed(tag::TIMESTAMP, v.0.to_le_bytes()),
+            _ => self.push(*datum),
         }
     }
 
@@ -95,14 +97,14 @@ impl RowPacker {
     }
 
     /// Appends the datums of a row without decoding them.
-    #[inline]
+    #[inline(always)]
     pub fn extend_row(&mut self, row: RowRef<'_>) {
         append(&mut self.buffer, row.as_bytes());
     }
 
     /// Appends already packed datums, as [`super::DatumIter::take_packed`] hands them out, without
     /// decoding them.
-    #[inline]
+    #[inline(always)]
     pub fn push_packed(&mut self, packed: RowRef<'_>) {
         self.extend_row(packed);
     }
@@ -189,6 +191,26 @@ impl RowPacker {
         self.buffer.len()
     }
 
+    /// Makes room for so many further bytes.
+    pub fn reserve(&mut self, bytes: usize) {
+        self.buffer.reserve_exact(bytes);
+    }
+
+    /// Forgets the datums after the first so many bytes.
+    ///
+    /// # Safety
+    /// A datum must begin there.
+    #[inline]
+    pub unsafe fn truncate(&mut self, bytes: usize) {
+        self.buffer.truncate(bytes);
+    }
+
+    /// The bytes that it has room for.
+    #[inline]
+    pub fn capacity(&self) -> usize {
+        self.buffer.capacity()
+    }
+
     /// Whether nothing was pushed.
     pub fn is_empty(&self) -> bool {
         self.buffer.is_empty()
@@ -202,28 +224,29 @@ impl RowPacker {
 
     #[inline(always)]
     fn push_fixed<const N: usize>(&mut self, tag: u8, body: [u8; N]) {
-        self.buffer.push(tag);
-        append(&mut self.buffer, &body);
-    }
-
-    /// Pushes the tag and the `length` low bytes of `body`. Writing all and cutting back is faster
-    /// than a copy of variable length.
-    #[inline(always)]
-    fn push_cut<const N: usize>(&mut self, tag: u8, body: [u8; N], length: usize) {
-        self.push_fixed(tag, body);
-        self.buffer.truncate(self.buffer.len() - (N - length));
+        append_tagged(&mut self.buffer, tag, body, N);
     }
 
     #[inline(always)]
     fn push_int(&mut self, tag: u8, v: i64) {
         let length = int_bytes(v);
-        self.push_cut(tag + length as u8, v.to_le_bytes(), length);
+        append_tagged(
+            &mut self.buffer,
+            tag + length as u8,
+            v.to_le_bytes(),
+            length,
+        );
     }
 
     #[inline]
     fn push_oid(&mut self, v: u32) {
         let length = (32 - v.leading_zeros()).div_ceil(8) as usize;
-        self.push_cut(tag::OID + length as u8, v.to_le_bytes(), length);
+        append_tagged(
+            &mut self.buffer,
+            tag::OID + length as u8,
+            v.to_le_bytes(),
+            length,
+        );
     }
 
     #[inline]
@@ -243,19 +266,24 @@ impl RowPacker {
         match u8::try_from(v.scale()) {
             Ok(scale) => {
                 self.buffer.push(tag::NUMERIC + length as u8);
-                self.push_cut(scale, mantissa.to_le_bytes(), length);
+                append_tagged(&mut self.buffer, scale, mantissa.to_le_bytes(), length);
             }
             Err(_) => {
                 self.push_fixed(tag::NUMERIC_WIDE, v.scale().to_le_bytes());
-                self.push_cut(length as u8, mantissa.to_le_bytes(), length);
+                append_tagged(
+                    &mut self.buffer,
+                    length as u8,
+                    mantissa.to_le_bytes(),
+                    length,
+                );
             }
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn push_str(&mut self, v: &str) {
         if v.len() <= tag::STRING_SHORT_MAX {
-            self.buffer.push(tag::STRING + v.len() as u8);
+            self.push_fixed(tag::STRING + v.len() as u8, []);
             append(&mut self.buffer, v.as_bytes());
         } else {
             self.push_sized(tag::STRING_LONG, v.as_bytes());

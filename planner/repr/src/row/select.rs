@@ -1,5 +1,9 @@
 //! Reads some columns of many rows. This is where a dataflow's work on a row begins.
 
+mod block;
+
+pub use block::{BLOCK_ROWS, RowBlock, ScannedBlock};
+
 use super::iter::{load, variable_width};
 use super::{RowRef, tag};
 use crate::datum::Datum;
@@ -10,8 +14,10 @@ use std::ops::Range;
 /// The columns to read from each row.
 #[derive(Clone, Debug)]
 pub struct Selection {
-    /// Whether a column's value is needed, for the columns that have to be scanned.
-    is_decoded: Vec<bool>,
+    /// The number of leading columns that have to be scanned.
+    scanned: usize,
+    /// The columns whose values are needed.
+    decoded: Vec<usize>,
     /// Adjacent columns whose packed bytes are needed.
     copied: Vec<Range<usize>>,
     /// The offsets of the current row's columns, as far as it is scanned. The last is its length.
@@ -26,17 +32,28 @@ impl Selection {
             .flat_map(|run| [run.start, run.end])
             .filter(|bound| *bound < arity);
         let scanned = bounds.chain(decoded.iter().map(|column| column + 1)).max();
-        let mut is_decoded = vec![false; scanned.unwrap_or(0)];
-        decoded.iter().for_each(|column| is_decoded[*column] = true);
         Selection {
-            is_decoded,
+            scanned: scanned.unwrap_or(0),
+            decoded: decoded.to_vec(),
             copied,
             offsets: vec![0; arity + 1],
         }
     }
 
-    /// Writes the values and the packed bytes that are needed, in order, to the next places. It
-    /// writes a place for every one of them, or panics: callers may rely on that for safety.
+    /// Whether any column has to be found. Otherwise the row is copied whole or not at all.
+    #[inline(always)]
+    pub fn scans(&self) -> bool {
+        self.scanned > 0
+    }
+
+    /// The number of runs of columns whose packed bytes are needed.
+    #[inline(always)]
+    pub fn copies(&self) -> usize {
+        self.copied.len()
+    }
+
+    /// Writes the values and the packed bytes that are needed, in order, to the first places, and returns
+    /// the numbers of both. It writes every one of them, or panics: callers may rely on that for safety.
     ///
     /// # Panics
     /// If the row lacks a column that is scanned, or if there are too few places.
@@ -44,57 +61,97 @@ impl Selection {
     pub fn read<'a>(
         &mut self,
         row: RowRef<'a>,
-        values: &mut std::slice::IterMut<'_, Datum<'a>>,
-        packed: &mut std::slice::IterMut<'_, RowRef<'a>>,
-    ) {
-        let arity = self.offsets.len() - 1;
-        self.offsets[arity] = row.bytes.len();
+        values: &mut [Datum<'a>],
+        packed: &mut [RowRef<'a>],
+    ) -> (usize, usize) {
+        let (bytes, offsets) = (row.bytes, &mut self.offsets[..]);
+        offsets[offsets.len() - 1] = bytes.len();
         let mut offset = 0;
-        for (is_decoded, end) in self.is_decoded.iter().zip(&mut self.offsets[1..]) {
-            let (tag, rest) = (row.bytes[offset], &row.bytes[offset..]);
-            offset += match tag::WIDTH[usize::from(tag)] {
-                0 => variable_width(rest),
-                width => usize::from(width),
-            };
+        for end in &mut offsets[1..self.scanned + 1] {
+            offset += width(bytes, offset);
             *end = offset;
-            if *is_decoded {
-                decode(rest, values.next().expect("a place for each column"));
-            }
         }
-        for run in &self.copied {
-            let copy = RowRef {
-                bytes: &row.bytes[self.offsets[run.start]..self.offsets[run.end]],
+        for (value, column) in values[..self.decoded.len()].iter_mut().zip(&self.decoded) {
+            decode(
+                &bytes[offsets[*column]..],
+                #[inline(always)]
+                |datum| *value = datum,
+            );
+        }
+        for (copy, run) in packed[..self.copied.len()].iter_mut().zip(&self.copied) {
+            *copy = RowRef {
+                bytes: &bytes[offsets[run.start]..offsets[run.end]],
             };
             debug_assert_eq!(copy.arity(), run.len());
-            *packed.next().expect("a place for each run") = copy;
         }
+        (self.decoded.len(), self.copied.len())
+    }
+}
+
+impl<'a> RowRef<'a> {
+    /// Calls `see` for each datum. If that is inlined, each frequent type gets a copy of it in which
+    /// the type is known.
+    #[inline(always)]
+    pub fn for_each_inline(self, mut see: impl FnMut(Datum<'a>)) {
+        let mut offset = 0;
+        while offset < self.bytes.len() {
+            let rest = &self.bytes[offset..];
+            decode(
+                rest,
+                #[inline(always)]
+                |datum| {
+                    offset += width(rest, 0);
+                    see(datum)
+                },
+            );
+        }
+    }
+}
+
+#[inline(always)]
+fn width(bytes: &[u8], offset: usize) -> usize {
+    match tag::WIDTH[usize::from(bytes[offset])] {
+        0 => {
+            std::hint::cold_path();
+            variable_width(&bytes[offset..])
+        }
+        width => usize::from(width),
     }
 }
 
 /// Decodes the first of some valid packed datums: the most frequent kinds without a call.
 #[inline(always)]
-fn decode<'a>(bytes: &'a [u8], value: &mut Datum<'a>) {
+fn decode<'a>(bytes: &'a [u8], see: impl FnOnce(Datum<'a>)) {
     let tag = bytes[0];
     let length = |first: u8| usize::from(tag.wrapping_sub(first));
-    if length(tag::NUMERIC) <= 8 {
+    if length(tag::INT64) <= 8 {
+        see(Datum::Int64(load(&bytes[1..], length(tag::INT64))));
+    } else if length(tag::NUMERIC) <= 8 {
         let low = load(&bytes[2..], length(tag::NUMERIC));
-        *value = Datum::Numeric(Numeric::from_packed(low >> 63, low as u64, bytes[1].into()));
-    } else if length(tag::INT64) <= 8 {
-        *value = Datum::Int64(load(&bytes[1..], length(tag::INT64)));
+        see(Datum::Numeric(Numeric::from_packed(
+            low >> 63,
+            low as u64,
+            bytes[1].into(),
+        )));
     } else if length(tag::INT32) <= 4 {
-        *value = Datum::Int32(load(&bytes[1..], length(tag::INT32)) as i32);
+        see(Datum::Int32(load(&bytes[1..], length(tag::INT32)) as i32));
+    } else if tag >= tag::STRING {
+        // SAFETY: the strings of valid datums are UTF-8.
+        see(Datum::String(unsafe {
+            str::from_utf8_unchecked(&bytes[1..1 + length(tag::STRING)])
+        }));
     } else if tag == tag::DATE {
-        *value = Datum::Date(Date(load(&bytes[1..], 4) as i32));
+        see(Datum::Date(Date(load(&bytes[1..], 4) as i32)));
     } else if tag == tag::TIMESTAMP {
-        *value = Datum::Timestamp(PgTimestamp(load(&bytes[1..], 8)));
+        see(Datum::Timestamp(PgTimestamp(load(&bytes[1..], 8))));
     } else {
-        decode_any(RowRef { bytes }, value);
+        see(decode_any(RowRef { bytes }));
     }
 }
 
 #[inline(never)]
-fn decode_any<'a>(row: RowRef<'a>, value: &mut Datum<'a>) {
-    row.iter().next_into(value);
+fn decode_any(row: RowRef<'_>) -> Datum<'_> {
+    row.iter().next().expect("the row has a column")
 }
 
 #[cfg(test)]
@@ -123,7 +180,11 @@ mod tests {
         for datum in datums {
             let row = Row::pack([datum; 5]);
             let (mut values, mut packed) = ([Datum::TRUE; 2], [RowRef::default(); 3]);
-            selection.read(row.as_ref(), &mut values.iter_mut(), &mut packed.iter_mut());
+            selection.read(row.as_ref(), &mut values, &mut packed);
+            let mut packer = crate::RowPacker::new();
+            row.as_ref()
+                .for_each_inline(|datum| packer.push_inline(&datum));
+            assert_eq!(packer.finish_row(), row);
             assert_eq!(Row::pack(values), Row::pack([datum; 2]));
             assert_eq!(
                 packed.map(RowRef::to_row),

@@ -79,6 +79,14 @@ impl Interval {
         let exact_days = scale(f64::from(self.days));
         let months = float_to_i32(exact_months)?;
         let mut days = float_to_i32(exact_days)?;
+        let exact_micros = scale(self.micros as f64);
+        let micros = exact_micros as i64;
+        // Without fractions nothing is carried over or rounded, which takes several calls.
+        if (f64::from(months), f64::from(days), micros as f64)
+            == (exact_months, exact_days, exact_micros)
+        {
+            return Ok(Interval::new(months, days, float_to_i64(exact_micros)?));
+        }
         let month_days = round_usecs((exact_months - f64::from(months)) * DAYS_PER_MONTH as f64);
         let mut secs = round_usecs(
             (exact_days - f64::from(days) + month_days - month_days.trunc()) * SECS_PER_DAY,
@@ -93,7 +101,7 @@ impl Interval {
         let days = days
             .checked_add(month_days as i32)
             .ok_or(TimeError::IntervalOutOfRange)?;
-        let micros = (scale(self.micros as f64) + secs * USECS_PER_SEC as f64).round_ties_even();
+        let micros = (exact_micros + secs * USECS_PER_SEC as f64).round_ties_even();
         Ok(Interval::new(months, days, float_to_i64(micros)?))
     }
 
@@ -251,6 +259,9 @@ impl PgTimestamp {
     }
 
     fn add_months_days(self, interval: Interval) -> Result<PgTimestamp, TimeError> {
+        if (interval.months, interval.days) == (0, 0) {
+            return PgTimestamp::from_micros(self.0);
+        }
         let (mut days, time) = (self.0.div_euclid(USECS_PER_DAY), self.time());
         if interval.months != 0 {
             let civil = civil_from_days(days);

@@ -107,6 +107,7 @@ impl Date {
     ///
     /// # Errors
     /// No such day; out of range.
+    #[inline]
     pub fn from_civil(year: i32, month: i32, day: i32) -> Result<Date, TimeError> {
         let invalid = TimeError::InvalidDate { year, month, day };
         let in_month = match u8::try_from(month) {
@@ -194,6 +195,7 @@ impl Time {
 
 impl PgTimestamp {
     /// Whether this is a real point in time within Postgres's range.
+    #[inline]
     pub fn is_in_range(self) -> bool {
         (TIMESTAMP_MIN..=TIMESTAMP_MAX).contains(&self)
     }
@@ -202,6 +204,7 @@ impl PgTimestamp {
     ///
     /// # Errors
     /// Out of range.
+    #[inline]
     pub fn from_micros(micros: i64) -> Result<PgTimestamp, TimeError> {
         let ts = PgTimestamp(micros);
         if ts.is_in_range() {
@@ -211,6 +214,7 @@ impl PgTimestamp {
         }
     }
 
+    #[inline]
     pub(crate) fn from_wide_micros(micros: i128) -> Result<PgTimestamp, TimeError> {
         i64::try_from(micros)
             .map_err(|_| TimeError::TimestampOutOfRange)

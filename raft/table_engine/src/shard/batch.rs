@@ -239,7 +239,7 @@ impl Batch {
     ///
     /// # Panics
     /// If there is no such row.
-    #[inline]
+    #[inline(always)]
     pub fn row(&self, index: usize) -> RowRef<'_> {
         let start = if index == 0 {
             0
@@ -369,6 +369,29 @@ impl Batch {
         })
     }
 
+    /// Shows the updates of a range of rows. It is several times as fast as [`Batch::iter`].
+    #[inline]
+    pub fn for_each<'a>(
+        &'a self,
+        rows: std::ops::Range<usize>,
+        mut see: impl FnMut(RowRef<'a>, Timestamp, Diff),
+    ) {
+        if self.contents.update_ends.is_none() && self.ended.is_none() && !self.negated {
+            for row in rows {
+                see(
+                    self.row(row),
+                    self.times.get(row),
+                    self.contents.diffs.get(row),
+                );
+            }
+        } else {
+            for row in rows {
+                self.updates_of(row)
+                    .for_each(|(time, diff)| see(self.row(row), time, diff));
+            }
+        }
+    }
+
     /// The number of a row.
     pub(crate) fn find_row(&self, row: RowRef<'_>) -> Option<usize> {
         let at = self.first_from(row.as_bytes());
@@ -390,6 +413,7 @@ impl Batch {
 
     /// The numbers of the rows with this key, whose hash is `hash`. Rows that do not occur or
     /// change at `from` or later may be left out.
+    #[inline]
     pub(crate) fn find_key<'a>(
         &'a self,
         space: usize,
@@ -402,6 +426,7 @@ impl Batch {
     }
 
     /// Like [`Batch::find_key`], with the index for these keys.
+    #[inline]
     pub(super) fn find_in<'a>(
         &'a self,
         index: &'a KeyIndex,
@@ -410,14 +435,10 @@ impl Batch {
         hash: u64,
         from: Timestamp,
     ) -> impl Iterator<Item = usize> + 'a {
-        let mut packer = repr::RowPacker::new();
         index
             .candidates(hash, from < self.time_max)
             .map(|row| row as usize)
-            .filter(move |row| {
-                packer.clear();
-                keys.pack_key(self.row(*row), &mut packer) && packer.as_bytes() == key.as_bytes()
-            })
+            .filter(move |row| keys.is_key_of(key, self.row(*row)))
     }
 }
 
@@ -671,9 +692,8 @@ impl Batch {
     ) -> Batch {
         let mut entries = Vec::with_capacity(batches.clone().map(Batch::updates).sum());
         for batch in batches {
-            // Nested iterators run much faster in `for_each` than in `extend`.
-            let add = |(row, time, diff)| entries.push(Entry::new(row, since.max(time), diff));
-            batch.iter().for_each(add);
+            let add = |row, time, diff| entries.push(Entry::new(row, since.max(time), diff));
+            batch.for_each(0..batch.rows(), add);
         }
         consolidate(&mut entries);
         BatchBuilder::of_entries(&entries).finish(spaces)

@@ -37,9 +37,18 @@ impl KeyIndex {
     /// those that exist at the end of the batch.
     #[inline]
     pub(crate) fn candidates(&self, hash: u64, all: bool) -> impl Iterator<Item = u32> + '_ {
-        let gone = self.gone.iter().filter(move |_| all);
-        let gone = gone.flat_map(move |table| table.candidates(hash));
-        self.left.candidates(hash).chain(gone)
+        let hash = upper(hash);
+        let (mut entries, mut gone) = (self.left.bucket(hash), self.gone.as_ref().filter(|_| all));
+        // Most batches lack the key, and a chain of iterators would take longer than the search.
+        std::iter::from_fn(
+            #[inline(always)]
+            move || loop {
+                match entries.find(|(other, _)| *other == hash) {
+                    Some((_, row)) => return Some(*row),
+                    None => entries = gone.take()?.bucket(hash),
+                }
+            },
+        )
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
@@ -88,14 +97,9 @@ impl Table {
     }
 
     #[inline]
-    fn candidates(&self, hash: u64) -> impl Iterator<Item = u32> + '_ {
-        let hash = upper(hash);
+    fn bucket(&self, hash: u32) -> std::slice::Iter<'_, (u32, u32)> {
         let b = bucket(hash, self.shift);
-        let range = self.starts[b] as usize..self.starts[b + 1] as usize;
-        self.entries[range]
-            .iter()
-            .filter(move |(h, _)| *h == hash)
-            .map(|(_, row)| *row)
+        self.entries[self.starts[b] as usize..self.starts[b + 1] as usize].iter()
     }
 
     fn heap_bytes(&self) -> usize {

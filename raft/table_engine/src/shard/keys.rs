@@ -117,6 +117,32 @@ impl KeySpace {
     /// # Panics If the row lacks a column that the table always had: rows are checked before they
     /// are stored.
     pub(crate) fn pack_key(&self, row: RowRef<'_>, out: &mut RowPacker) -> bool {
+        self.all_columns(row, |packed, ty| {
+            if self.plain {
+                out.push_packed(packed);
+            } else {
+                out.push(packed.column(0).key_canonical(ty, &RowArena::new()));
+            }
+            true
+        })
+    }
+
+    /// Whether this is the canonical key of the row.
+    pub(crate) fn is_key_of(&self, key: RowRef<'_>, row: RowRef<'_>) -> bool {
+        if !self.plain {
+            return self.key(row).is_some_and(|own| own.as_ref() == key);
+        }
+        let mut wanted = key.iter();
+        self.all_columns(row, |packed, _| wanted.take_packed(1) == packed) && wanted.is_done()
+    }
+
+    /// Whether the row has a key, and `accept` returns true for each of its columns.
+    #[inline]
+    fn all_columns(
+        &self,
+        row: RowRef<'_>,
+        mut accept: impl FnMut(RowRef<'_>, &SqlType) -> bool,
+    ) -> bool {
         let mut datums = row.iter();
         let mut at = 0;
         for (i, (column, ty)) in self.columns.iter().zip(&self.types).enumerate() {
@@ -132,17 +158,9 @@ impl KeySpace {
                 None
             };
             let packed = packed.map_or_else(|| datums.take_packed(1), Row::as_ref);
-            let datum = packed
-                .iter()
-                .next()
-                .expect("the row has the table's columns");
-            if datum.is_null() && i >= self.nullable {
+            assert!(!packed.is_empty(), "the row has the table's columns");
+            if packed.starts_with_null() && i >= self.nullable || !accept(packed, ty) {
                 return false;
-            }
-            if self.plain {
-                out.push_packed(packed);
-            } else {
-                out.push(datum.key_canonical(ty, &RowArena::new()));
             }
         }
         true

@@ -4,10 +4,10 @@
 //! are any, all as integers of variable length. It counts as often as the update's difference says. A
 //! value without columns stands for one row, and for no other counter.
 
-use super::{Accum, Sparse};
+use super::{Accum, AccumPlan, Sparse, TOTAL};
 use crate::data::diff::{plus, times};
-use crate::data::types::WideDiff;
-use crate::operator::exchange::{decode, encode};
+use crate::data::types::{T, Update, Updates, WideDiff};
+use crate::operator::envelope::{decode, encode};
 use crate::trace::batch::Combiner;
 use repr::{Datum, Row, RowPacker, RowRef};
 
@@ -20,26 +20,42 @@ pub struct CounterPacker {
 }
 
 impl CounterPacker {
-    /// The value and the difference for all slots of a plan; `None` if all counters are zero.
-    pub fn update(
+    /// Adds the update for the counters that a plan has accumulated, unless all are zero.
+    pub fn push(
         &mut self,
-        slots: &[i128],
+        plan: &AccumPlan,
+        (key, time): (RowRef<'_>, T),
+        slots: &mut [i128],
         sparse: &Sparse,
-        counts_only_rows: bool,
-    ) -> Option<(Row, WideDiff)> {
-        if counts_only_rows {
-            return (slots[0] != 0).then(|| (Row::empty(), WideDiff::new(slots[0])));
+        out: &mut Updates,
+    ) {
+        plan.count_nulls(slots);
+        if plan.counts_only_rows() {
+            if slots[TOTAL] != 0 {
+                out.push(Update {
+                    key,
+                    value: RowRef::default(),
+                    time,
+                    diff: WideDiff::new(slots[TOTAL]),
+                });
+            }
+        } else if let Some(value) = self.pack_parts(slots, sparse) {
+            out.push(Update {
+                key,
+                value,
+                time,
+                diff: WideDiff::ONE,
+            });
         }
-        self.pack_parts(slots, sparse)
-            .map(|value| (value, WideDiff::ONE))
     }
 
     /// `None` if all counters are zero.
     pub fn pack(&mut self, accum: &Accum) -> Option<Row> {
         self.pack_parts(&accum.slots, &accum.sparse)
+            .map(RowRef::to_row)
     }
 
-    fn pack_parts(&mut self, slots: &[i128], sparse: &Sparse) -> Option<Row> {
+    fn pack_parts(&mut self, slots: &[i128], sparse: &Sparse) -> Option<RowRef<'_>> {
         let len = slots
             .iter()
             .rposition(|slot| *slot != 0)
@@ -54,8 +70,9 @@ impl CounterPacker {
         } else if len == 0 {
             return None;
         }
-        self.packer.push(Datum::Bytes(&self.bytes));
-        Some(self.packer.finish_row())
+        self.packer.clear();
+        self.packer.push_inline(&Datum::Bytes(&self.bytes));
+        Some(self.packer.as_row_ref())
     }
 }
 

@@ -52,17 +52,30 @@ impl Head {
 
     #[inline]
     pub fn add(&mut self, row: RowRef<'_>, diff: WideDiff) {
-        if self.bound.as_ref().is_some_and(|bound| {
+        if self.ignores(row) {
+            return;
+        }
+        let rows_max = self.rows_needed.saturating_add(self.spare_rows);
+        let bound = if self.rows.len() >= rows_max && self.rows.last() < Some(row) {
+            Some(row.to_row())
+        } else {
+            self.rows.add(row, diff, &|other| other.cmp(&row));
+            if self.rows.len() <= rows_max {
+                return;
+            }
+            self.rows.pop()
+        };
+        self.bound = bound.filter(|_| !fault_injection::is("h109"));
+    }
+
+    /// Whether the row is at or behind the bound.
+    #[inline]
+    pub(super) fn ignores(&self, row: RowRef<'_>) -> bool {
+        self.bound.as_ref().is_some_and(|bound| {
             PrefixedBytes::new(row.as_bytes())
                 .compare(PrefixedBytes::new(bound.as_bytes()))
                 .is_ge()
-        }) {
-            return;
-        }
-        self.rows.add(row, diff, &|other| other.cmp(&row));
-        if self.rows.len() > self.rows_needed.saturating_add(self.spare_rows) {
-            self.bound = self.rows.pop().filter(|_| !fault_injection::is("h109"));
-        }
+        })
     }
 
     pub fn iter(&self) -> impl Iterator<Item = Entry<'_>> {

@@ -10,8 +10,8 @@ use super::{GroupLogic, Groups};
 use crate::data::key::Key;
 use crate::data::ordered;
 use crate::data::rows::{Item, PrefixedBytes};
-use crate::data::types::{T, WideDiff, total};
-use crate::operator::ok_err::Changes;
+use crate::data::types::{T, Update, WideDiff, total};
+use crate::operator::outputs::Changes;
 use crate::pace::{Stall, is_piece_spent};
 use crate::trace::TraceBatch;
 use crate::trace::chunks::{Chunks, Selection};
@@ -37,6 +37,8 @@ pub struct Pass<L: GroupLogic> {
     batch: TraceBatch,
     /// The times of the changes.
     times: RangeInclusive<T>,
+    /// No change is later. It is often far before the end of `times`.
+    latest: T,
     changes: KeyReader,
     /// The rows that the listed groups had before the changes.
     stored: KeyReader,
@@ -46,7 +48,7 @@ pub struct Pass<L: GroupLogic> {
     /// Its changes after its current time, the next one last.
     later: Vec<(T, Row, WideDiff)>,
     later_bytes: usize,
-    discarded: Changes,
+
     refill: Refill,
 }
 
@@ -65,8 +67,8 @@ struct Group<L: GroupLogic> {
 
 #[derive(Clone, Copy)]
 enum Phase {
-    /// Reads the group's rows from the trace, from this section on. Of a head, it reads only enough.
-    Loading(usize),
+    /// Reads the group's rows from the trace. Of a head, it reads only enough.
+    Loading,
     /// Computes the output that was last emitted for them.
     Settling,
     /// Applies the changes at the first time, and keeps the others for later.
@@ -81,6 +83,9 @@ impl<L: GroupLogic> Pass<L> {
     pub fn new(batch: TraceBatch, times: RangeInclusive<T>, resources: &Resources) -> Self {
         let changes = Chunks::new(vec![batch.clone()], || Selection::All, resources);
         Pass {
+            latest: batch
+                .in_memory()
+                .map_or(*times.end(), |batch| batch.latest_time()),
             batch,
             times,
             changes: KeyReader::new(changes),
@@ -89,7 +94,7 @@ impl<L: GroupLogic> Pass<L> {
             loaded: L::State::default(),
             later: vec![],
             later_bytes: 0,
-            discarded: Changes::default(),
+
             refill: Refill::default(),
         }
     }
@@ -160,7 +165,7 @@ impl<L: GroupLogic> Pass<L> {
                 let phase = if cached.is_some() {
                     Phase::Reading
                 } else {
-                    Phase::Loading(0)
+                    Phase::Loading
                 };
                 Group {
                     key: Key::owned(keys.index(at)),
@@ -229,11 +234,7 @@ impl<L: GroupLogic> Pass<L> {
             }
         }
         match *phase {
-            Phase::Loading(section) => {
-                let (from, mut next) = (
-                    (section > 0).then(|| ordered::section_start(section)),
-                    Phase::Settling,
-                );
+            Phase::Loading => {
                 let load = |row: RowRef<'_>, updates: &[_]| {
                     let count = total(updates);
                     if count == WideDiff::ZERO {
@@ -243,30 +244,13 @@ impl<L: GroupLogic> Pass<L> {
                     *uncached_rows_max = UNCACHED_ROWS_MAX;
                     (*is_changed, *rows) = (true, *rows + weight::<L>(row, count));
                     if let Some(summaries) = summaries {
-                        summaries.push([(
-                            (columns.clone(), row.to_row()),
-                            *self.times.end(),
-                            -count,
-                        )]);
+                        summaries.push(Update::new(columns, row, *self.times.end(), -count));
                     }
-                    let heads = L::heads(state);
-                    heads.iter_mut().for_each(Head::expect_deletions);
-                    let full = heads
-                        .iter()
-                        .skip(section)
-                        .position(Head::has_bound)
-                        .map(|at| section + at);
-                    if let Some(full) = full.filter(|full| full + 1 < heads.len()) {
-                        next = Phase::Loading(full + 1);
-                    }
-                    full.is_none()
+                    L::heads(state).iter_mut().for_each(Head::expect_deletions);
+                    needs_more::<L>(state, row)
                 };
-                if self.stored.read_while(
-                    (key.as_ref(), from.as_ref().map(Row::as_ref)),
-                    steps,
-                    load,
-                )? {
-                    *phase = next;
+                if self.stored.read_sections(key.as_ref(), steps, load)? {
+                    *phase = Phase::Settling;
                 }
             }
             Phase::Settling => {
@@ -275,29 +259,33 @@ impl<L: GroupLogic> Pass<L> {
                 } else {
                     !*is_changed
                         || logic.settle(columns, state)
-                        || logic.emit_part(columns, state, *time, &mut self.discarded, steps)
+                        || logic.emit_part(columns, state, *time, &mut Changes::default(), steps)
                 };
                 if is_settled {
                     (*phase, *is_changed) = (Phase::Reading, false);
                 }
-                self.discarded.oks.clear();
-                self.discarded.errs.clear();
             }
             Phase::Reading => {
                 let apply = |row: RowRef<'_>, updates: &[(T, WideDiff)]| {
-                    let (now, later) =
-                        updates.split_at(updates.partition_point(|(at, _)| at <= time));
-                    let diff = total(now);
+                    let mut diff = WideDiff::ZERO;
+                    for (at, change) in updates {
+                        if *at <= *time {
+                            diff += *change;
+                        } else {
+                            self.later_bytes += row.byte_len();
+                            self.later.push((*at, row.to_row(), *change));
+                        }
+                    }
                     if diff != WideDiff::ZERO {
                         logic.apply_row(state, row, diff);
                         *is_changed = true;
                     }
                     *rows += weight::<L>(row, total(updates));
-                    self.later_bytes += later.len() * row.byte_len();
-                    self.later
-                        .extend(later.iter().map(|(at, diff)| (*at, row.to_row(), *diff)));
+
+                    // At a later time a head may need rows that it ignores now.
+                    self.latest > *time || needs_more::<L>(state, row)
                 };
-                if self.changes.read(key.as_ref(), steps, apply)? {
+                if self.changes.read_sections(key.as_ref(), steps, apply)? {
                     self.later.sort_unstable_by_key(|(at, ..)| Reverse(*at));
                     *phase = Phase::Emitting;
                 }
@@ -334,15 +322,28 @@ impl<L: GroupLogic> Pass<L> {
         } = self.listed.pop_front().expect("a group is done");
         let loaded = std::mem::take(&mut self.loaded);
         if let Some(summaries) = &mut groups.summaries {
-            let summary = groups.logic.summary(&loaded);
-            return summaries
-                .push(summary.map(|row| ((columns, row), *self.times.end(), WideDiff::ONE)));
+            if let Some(summary) = groups.logic.summary(&loaded) {
+                summaries.push(Update::new(
+                    &columns,
+                    summary.as_ref(),
+                    *self.times.end(),
+                    WideDiff::ONE,
+                ));
+            }
+            return;
         }
         let large = cached.or_else(|| (rows > uncached_rows_max).then(|| Box::new(loaded)));
         if let Some(state) = large.filter(|state| !L::is_removable(state)) {
             groups.cache.insert(columns, state);
         }
     }
+}
+
+/// Whether the rows behind this one in its section may change the state.
+#[inline]
+fn needs_more<L: GroupLogic>(state: &mut L::State, row: RowRef<'_>) -> bool {
+    let heads = L::heads(state);
+    heads.is_empty() || !heads[ordered::section(row)].ignores(row)
 }
 
 /// See `UNCACHED_ROWS_MAX`. A row without columns is only a count, and weighs nothing.

@@ -6,8 +6,9 @@
 //! the dataflow resumes from a checkpoint, which has their matches.
 
 use super::pieces::{Matching, Walk};
-use crate::data::types::T;
-use crate::operator::ok_err::Changes;
+use crate::data::types::{Rows, T};
+use crate::operator::channel;
+use crate::operator::outputs::{Capabilities, Outputs};
 use crate::pace::{SchedulerHandle, Slice, Stall};
 use crate::trace::chunks::ChunkPairs;
 use crate::trace::footprint::Footprint;
@@ -17,11 +18,7 @@ use differential_dataflow::trace::{BatchReader, TraceReader};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use timely::PartialOrder;
-use timely::container::NoopBuilder;
-use timely::dataflow::Stream;
-use timely::dataflow::channels::pact::Pipeline;
-use timely::dataflow::operators::Capability;
-use timely::dataflow::operators::generic::Operator;
+use timely::dataflow::operators::generic::builder_rc::OperatorBuilder;
 use timely::progress::frontier::{Antichain, AntichainRef};
 
 /// The effort of an activation: about 60,000 matches, which downstream operators consume first.
@@ -31,54 +28,46 @@ pub fn join<'s>(
     left: RowArranged<'s>,
     right: RowArranged<'s>,
     matching: Matching,
-) -> Stream<'s, T, Changes> {
+    name: &str,
+) -> (Rows<'s>, Option<Rows<'s>>) {
     let scope = left.stream.scope();
     let traces = [left.trace, right.trace];
-    left.stream
-        .binary_frontier::<_, NoopBuilder<Changes>, _, _, _, _>(
-            right.stream,
-            Pipeline,
-            Pipeline,
-            "Join",
-            move |capability, info| {
-                let scheduler = SchedulerHandle::new(
-                    &info.address,
-                    scope.activator_for(Rc::clone(&info.address)),
-                );
-                let batches = match Footprint::building().registry().resumed_at() {
-                    Some(_) if !fault_injection::is("h104") => Default::default(),
-                    Some(_) | None => traces.each_ref().map(batches_of),
-                };
-                let mut join = Join {
-                    inputs: traces.map(Input::new),
-                    tasks: VecDeque::from([Task {
-                        capability,
-                        fresh: 1,
-                        batches,
-                    }]),
-                    current: None,
-                    matching,
-                    resources: Resources::new(&Footprint::building(), scope, &info.address),
-                };
-                move |(left, left_frontier), (right, right_frontier), output| {
-                    left.for_each(|capability, batches| {
-                        join.take(0, &capability.retain(0), batches)
-                    });
-                    right.for_each(|capability, batches| {
-                        join.take(1, &capability.retain(0), batches)
-                    });
-                    join.inputs[0].allow_compaction(right_frontier.frontier());
-                    join.inputs[1].allow_compaction(left_frontier.frontier());
-                    let progress =
-                        join.resume_work(&mut scheduler.begin(), |capability, changes| {
-                            output
-                                .session_with_builder(capability)
-                                .give_container(changes);
-                        });
-                    scheduler.end(progress == Err(Stall::OutOfTime));
-                }
-            },
-        )
+    let mut builder = OperatorBuilder::new(name.to_owned(), scope);
+    let address = builder.operator_info().address;
+    let mut inputs =
+        [left.stream, right.stream].map(|stream| builder.new_input(stream, channel::local()));
+    let (mut outputs, rows, errs) = Outputs::new(&mut builder);
+    let scheduler = SchedulerHandle::new(&address, scope.activator_for(Rc::clone(&address)));
+    let can_fail = matching.closure.can_fail();
+    builder.build(move |initial| {
+        let batches = match Footprint::building().registry().resumed_at() {
+            Some(_) if !fault_injection::is("h104") => Default::default(),
+            Some(_) | None => traces.each_ref().map(batches_of),
+        };
+        let mut join = Join {
+            inputs: traces.map(Input::new),
+            tasks: VecDeque::from([Task {
+                capability: Capabilities::initial(initial),
+                fresh: 1,
+                batches,
+            }]),
+            current: None,
+            matching,
+            resources: Resources::new(&Footprint::building(), scope, &address),
+        };
+        move |frontiers| {
+            for (side, input) in inputs.iter_mut().enumerate() {
+                input.for_each(|message, batches| {
+                    join.take(side, &Capabilities::retain(&message), batches)
+                });
+            }
+            join.inputs[0].allow_compaction(frontiers[1].frontier());
+            join.inputs[1].allow_compaction(frontiers[0].frontier());
+            let progress = join.resume_work(&mut scheduler.begin(), &mut outputs);
+            scheduler.end(progress == Err(Stall::OutOfTime));
+        }
+    });
+    (rows, can_fail.then_some(errs))
 }
 
 struct Join {
@@ -97,13 +86,13 @@ struct Input {
 
 /// New batches of the input `fresh`, and all that the other had taken before them.
 struct Task {
-    capability: Capability<T>,
+    capability: Capabilities,
     fresh: usize,
     batches: [Vec<TraceBatch>; 2],
 }
 
 struct RunningTask {
-    capability: Capability<T>,
+    capability: Capabilities,
     fresh: usize,
     pairs: ChunkPairs,
     walk: Option<Walk>,
@@ -142,7 +131,7 @@ impl Input {
 }
 
 impl Join {
-    fn take(&mut self, fresh: usize, capability: &Capability<T>, batches: &mut Vec<TraceBatch>) {
+    fn take(&mut self, fresh: usize, capability: &Capabilities, batches: &mut Vec<TraceBatch>) {
         for batch in batches.drain(..) {
             let taken = &mut self.inputs[fresh].taken;
             // An import also sends the batches that its trace had at the start.
@@ -162,11 +151,7 @@ impl Join {
         }
     }
 
-    fn resume_work(
-        &mut self,
-        slice: &mut Slice<'_>,
-        mut send: impl FnMut(&Capability<T>, &mut Changes),
-    ) -> Result<(), Stall> {
+    fn resume_work(&mut self, slice: &mut Slice<'_>, outputs: &mut Outputs) -> Result<(), Stall> {
         if self.resources.is_dropped() {
             (self.tasks, self.current) = Default::default();
         }
@@ -193,9 +178,9 @@ impl Join {
             if let Some(walk) = &mut task.walk {
                 slice.next_piece()?;
                 match walk.next_piece(&mut self.matching) {
-                    Some(mut piece) => {
+                    Some(piece) => {
                         effort += piece.effort;
-                        send(&task.capability, &mut piece);
+                        outputs.send(&task.capability, piece);
                     }
                     None => task.walk = None,
                 }

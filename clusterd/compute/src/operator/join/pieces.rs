@@ -12,7 +12,7 @@ use super::unread::ReadColumns;
 use crate::data::key::KeyRef;
 use crate::data::rows::RowContainer;
 use crate::data::types::*;
-use crate::operator::ok_err::Changes;
+use crate::operator::outputs::Changes;
 use crate::operator::row_mfp::RowMfp;
 use crate::pace::is_piece_spent;
 use crate::trace::RowBatch;
@@ -53,12 +53,8 @@ pub struct Matching {
 
 impl Matching {
     fn emit(&mut self, parts: &[RowRef<'_>; 3], time: T, diff: WideDiff, out: &mut Changes) {
-        let before = out.oks.len();
-        self.closure.apply(parts, time, diff, out);
-        out.effort += MATCH_EFFORT;
-        if let Some((row, _, _)) = out.oks.get(before) {
-            out.effort += row.byte_len() / BYTES_PER_EFFORT;
-        }
+        let bytes = self.closure.apply(parts, time, diff, out);
+        out.effort += MATCH_EFFORT + bytes / BYTES_PER_EFFORT;
     }
 }
 

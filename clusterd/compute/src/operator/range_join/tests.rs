@@ -2,15 +2,19 @@
 //! steps that takes.
 
 use super::*;
+use crate::operator::keying::Keying;
 use crate::random::Random;
 use differential_dataflow::consolidation::consolidate;
+use plan::lir::Comparison;
+use plan::{Mfp, ScalarExpr};
+use repr::Datum;
 
 /// Two operands and a payload.
 type Values = [i64; 3];
 
 /// Joins the intervals `[start, finish)` of the two sides that overlap, and gives their payloads.
 struct Overlaps {
-    splitters: [Splitter; 2],
+    keyings: [Keying; 2],
     matcher: Matcher,
     sides: Sides,
 }
@@ -31,7 +35,7 @@ impl Overlaps {
             closure: Mfp::identity(6).project([2, 5]),
         };
         Overlaps {
-            splitters: [0, 1].map(|side| Splitter::new(&plan, side)),
+            keyings: [0, 1].map(|side| keying(&Mfp::identity(3), &plan, side)),
             matcher: Matcher::new(&plan),
             sides: Sides::default(),
         }
@@ -45,9 +49,11 @@ impl Overlaps {
     ) -> (Vec<(Row, i64)>, usize) {
         for (side, values, diff) in changes {
             let row = Row::pack(values.map(Datum::Int64));
-            let keyed = self.splitters[*side].split(row.as_ref()).unwrap().unwrap();
-            self.matcher
-                .apply_row(&mut self.sides, keyed.1.as_ref(), (*diff).into());
+            self.keyings[*side].add((row.as_ref(), 0, WideDiff::ONE), |_, _| unreachable!());
+            self.keyings[*side].flush(|_, keyed| {
+                self.matcher
+                    .apply_row(&mut self.sides, keyed.get(0).value, (*diff).into())
+            });
         }
         let (mut out, mut taken, mut is_done) = (Changes::default(), 0, false);
         while !is_done {
@@ -58,8 +64,8 @@ impl Overlaps {
         }
         let rows = out
             .oks
-            .into_iter()
-            .map(|(row, _, diff)| (row, diff.count().unwrap()));
+            .iter()
+            .map(|update| (update.value.to_row(), update.diff.count().unwrap()));
         let mut rows = rows.collect();
         consolidate(&mut rows);
         (rows, taken)
@@ -147,7 +153,7 @@ fn a_change_reads_little_more_than_the_rows_that_it_changes() {
 
 #[test]
 fn rows_of_a_single_partner_are_found_before_and_after_they_are_sorted() {
-    // The sizes are on both sides of the limits of unsorted leaves and of listed changes.
+    // The sizes are on both sides of the limits of `lists` and of `pending`.
     for (seed, size) in [3, 40, 700, 1100, 3000].into_iter().enumerate() {
         let (mut random, mut join) = (Random(seed as u64), Overlaps::new());
         let (mut points, mut interval): (Vec<Values>, Option<Values>) = (vec![], None);

@@ -22,25 +22,17 @@
 //! narrowest operands pass for that one.
 //!
 //! Nodes are removed when they are empty, and never merged.
-//!
-//! A tree begins as one *unsorted* leaf, to which insertions are appended, and which searches and
-//! deletions scan. It is sorted for good when it is long, has been scanned a few times, or is told
-//! to. So rows that arrive for a single partner that seldom changes are never sorted.
 
+use crate::data::rows::PrefixedBytes;
 use crate::data::types::WideDiff;
 use crate::pace;
 use plan::lir::RangeJoin;
-use repr::{Row, RowRef};
+use repr::{Row, RowPacker, RowRef};
 use std::cmp::Ordering;
 
 /// A node of this size is split.
 const LEAF_ITEMS_MAX: usize = 32;
 const CHILDREN_MAX: usize = 16;
-
-/// An unsorted leaf of this size is sorted. That must not take long.
-const UNSORTED_ITEMS_MAX: usize = 1024;
-/// So many scans cost about as much as sorting.
-const SCANS_MAX: u8 = 8;
 
 /// An item's share of inner nodes and of unused capacity.
 const OVERHEAD_BYTES: usize = 16;
@@ -49,20 +41,59 @@ const OVERHEAD_BYTES: usize = 16;
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Item {
     pub payload: Row,
-    /// The two operands, of which NULL passes for any partner. Then NULL, or the bytes of an error
-    /// row if an operand has failed.
+    /// The two operands, of which NULL passes for any partner. Then NULL, or the encoded
+    /// error if an operand has failed.
     pub operands: Row,
 }
 
-impl Item {
-    pub fn failure(&self) -> Option<RowRef<'_>> {
-        let mut datums = self.operands.iter();
-        datums.skip_n(2);
-        if datums.remainder().starts_with_null() {
-            return None;
+/// A borrowed item.
+#[derive(Clone, Copy)]
+pub(super) struct ItemRef<'a> {
+    operands: Operands<'a>,
+    failure: RowRef<'a>,
+    payload: RowRef<'a>,
+}
+
+impl<'a> ItemRef<'a> {
+    /// From the columns of [`Item::operands`] followed by those of the payload.
+    #[inline(always)]
+    pub fn new(row: RowRef<'a>) -> Self {
+        let mut columns = row.iter();
+        columns.skip_n(1);
+        ItemRef {
+            operands: [row, columns.take_packed(1)],
+            failure: columns.take_packed(1),
+            payload: columns.remainder(),
         }
-        let bytes = datums.next()?.unwrap_bytes();
-        Some(RowRef::from_bytes(bytes).expect("they are the bytes of a row"))
+    }
+
+    pub fn operands(self) -> Operands<'a> {
+        self.operands
+    }
+
+    pub fn payload(self) -> RowRef<'a> {
+        self.payload
+    }
+
+    #[inline]
+    pub fn failure(self) -> Option<&'a [u8]> {
+        (!self.failure.starts_with_null()).then(|| self.failure.column(0).unwrap_bytes())
+    }
+
+    pub fn to_item(self) -> Item {
+        Item {
+            payload: self.payload.to_row(),
+            operands: self.operands[0].iter().take_packed(3).to_row(),
+        }
+    }
+}
+
+impl Item {
+    pub fn as_ref(&self) -> ItemRef<'_> {
+        ItemRef {
+            payload: self.payload.as_ref(),
+            ..ItemRef::new(self.operands.as_ref())
+        }
     }
 
     fn bytes(&self) -> usize {
@@ -117,7 +148,11 @@ fn operands(row: &Row) -> Operands<'_> {
 }
 
 fn packed(operands: Operands<'_>) -> Row {
-    Row::pack_slice(&operands.map(|operand| operand.column(0)))
+    let mut packer = RowPacker::new();
+    operands
+        .iter()
+        .for_each(|operand| packer.extend_row(operand.iter().take_packed(1)));
+    packer.finish_row()
 }
 
 /// The two inequalities as one side sees them.
@@ -125,6 +160,7 @@ fn packed(operands: Operands<'_>) -> Row {
 pub(super) struct Order {
     is_lesser: [bool; 2],
     is_strict: [bool; 2],
+    has_second: bool,
 }
 
 impl Order {
@@ -132,12 +168,13 @@ impl Order {
         let both = [plan.first.as_ref(), plan.second.as_ref()];
         Order {
             is_lesser: both.map(|c| c.is_some_and(|c| c.left_is_lesser == (side == 0))),
+            has_second: plan.second.is_some(),
             is_strict: both.map(|c| c.is_some_and(|c| c.is_strict)),
         }
     }
 
     /// Compares two values of operand `n`: the wider one is greater.
-    #[inline]
+    #[inline(always)]
     fn width(self, n: usize, a: RowRef<'_>, b: RowRef<'_>) -> Ordering {
         match (a.starts_with_null(), b.starts_with_null()) {
             (false, false) if self.is_lesser[n] => b.cmp_first_column(a),
@@ -147,8 +184,9 @@ impl Order {
     }
 
     /// Whether operands of this side and of the other pass both inequalities.
-    fn passes(self, own: Operands<'_>, other: Operands<'_>) -> bool {
-        (0..2).all(|n| {
+    #[inline]
+    pub fn passes(self, own: Operands<'_>, other: Operands<'_>) -> bool {
+        (0..1 + usize::from(self.has_second)).all(|n| {
             own[n].starts_with_null()
                 || other[n].starts_with_null()
                 || match self.width(n, own[n], other[n]) {
@@ -161,26 +199,27 @@ impl Order {
 
     /// Compares items with `target` in the order of the tree.
     fn against(self, target: &Item) -> impl Fn(&Item) -> Ordering {
-        let first = target.operands.as_ref();
-        move |item| (self.width(0, item.operands.as_ref(), first)).then_with(|| item.cmp(target))
+        let (first, payload) = (target.operands.as_ref(), target.payload.as_ref());
+        #[inline(always)]
+        move |item| {
+            let operands = item.operands.as_ref();
+            match self.width(0, operands, first) {
+                Ordering::Equal => {
+                    let [own, other] = [item.payload.as_bytes(), payload.as_bytes()];
+                    PrefixedBytes::new(own)
+                        .compare(PrefixedBytes::new(other))
+                        .then_with(|| operands.cmp(&first))
+                }
+                order => order,
+            }
+        }
     }
 }
 
 /// Items with their multiplicities, none of which is zero.
+#[derive(Default)]
 pub(super) struct Tree {
     root: Node,
-    /// Until it is zero, the root is an unsorted leaf. An item may be there more than once, and all
-    /// multiplicities are positive.
-    scans_left: u8,
-}
-
-impl Default for Tree {
-    fn default() -> Tree {
-        Tree {
-            root: Node::default(),
-            scans_left: SCANS_MAX,
-        }
-    }
 }
 
 enum Node {
@@ -209,13 +248,18 @@ struct Bounds {
 }
 
 impl Tree {
-    pub fn is_empty(&self) -> bool {
-        self.root.is_empty()
+    pub fn new(mut entries: Vec<Entry>, order: Order, tally: &mut Tally) -> Tree {
+        tally.steps += entries.len();
+        entries.iter().for_each(|(item, _)| tally.count(item, 1));
+        entries.sort_unstable_by(|(a, _), (b, _)| order.against(b)(a));
+        tally.consolidate(&mut entries, |item| item);
+        Tree {
+            root: Node::of_sorted(entries, order),
+        }
     }
 
-    /// Whether there is more than one entry.
-    pub fn has_several(&self) -> bool {
-        self.only_leaf().is_none_or(|entries| entries.len() > 1)
+    pub fn is_empty(&self) -> bool {
+        self.root.is_empty()
     }
 
     /// All items, if they are in a single leaf.
@@ -226,48 +270,9 @@ impl Tree {
         }
     }
 
-    /// Precedes each search among several entries.
-    pub fn prepare_scan(&mut self, order: Order, tally: &mut Tally) {
-        match self.scans_left {
-            0 | 1 => self.sort(order, tally),
-            2.. => self.scans_left -= 1,
-        }
-    }
-
-    /// Ends the unsorted state.
-    #[inline]
-    pub fn sort(&mut self, order: Order, tally: &mut Tally) {
-        if std::mem::take(&mut self.scans_left) > 0
-            && let Node::Leaf(entries) = &mut self.root
-        {
-            tally.steps += entries.len();
-            entries.sort_unstable_by(|(a, _), (b, _)| order.against(b)(a));
-            tally.consolidate(entries, |item| item);
-            self.root = Node::of_sorted(std::mem::take(entries), order);
-        }
-    }
-
     /// Changes the multiplicity of an item, which is in the tally as an entry of its own.
-    pub fn update(&mut self, order: Order, item: Item, diff: WideDiff, tally: &mut Tally) {
-        if diff < WideDiff::ZERO {
-            self.prepare_scan(order, tally);
-        }
-        if self.scans_left > 0
-            && let Node::Leaf(entries) = &mut self.root
-        {
-            if diff < WideDiff::ZERO {
-                tally.steps += entries.len();
-                let covers = |(other, count): &Entry| *other == item && *count >= -diff;
-                if let Some(at) = entries.iter().rposition(covers) {
-                    return tally.count(&item, change_at(entries, Ok(at), &item, diff) - 1);
-                }
-            } else if entries.len() < UNSORTED_ITEMS_MAX {
-                make_room(entries);
-                return entries.push((item, diff));
-            }
-            self.sort(order, tally);
-        }
-        tally.count(&item, self.root.update(order, &item, diff) - 1);
+    pub fn update(&mut self, order: Order, item: &Item, diff: WideDiff, tally: &mut Tally) {
+        tally.count(item, self.root.update(order, item, diff) - 1);
         if let Some(second) = self.root.split_if_full(order) {
             let first = Child::new(Item::default(), std::mem::take(&mut self.root), order);
             self.root = Node::Inner(vec![first, second]);
@@ -283,8 +288,7 @@ impl Tree {
 impl Drop for Tree {
     fn drop(&mut self) {
         let mut rest = match &mut self.root {
-            Node::Leaf(entries) if entries.len() < LEAF_ITEMS_MAX => return,
-            Node::Leaf(entries) => return pace::discard(std::mem::take(entries)),
+            Node::Leaf(_) => return,
             Node::Inner(children) => std::mem::take(children),
         };
         pace::discard(std::iter::from_fn(move || {
@@ -418,13 +422,21 @@ impl Node {
     }
 
     fn bounds(&self, order: Order) -> Bounds {
+        // The extremes of the first operand are at the two ends.
+        let stride = |len: usize| if order.has_second { 1 } else { len.max(2) - 1 };
         match self {
             Node::Leaf(entries) => {
-                let items = entries.iter().map(|(item, _)| &item.operands);
+                let items = entries
+                    .iter()
+                    .step_by(stride(entries.len()))
+                    .map(|(item, _)| &item.operands);
                 Bounds::around(order, items.map(|operands| (operands, operands)))
             }
             Node::Inner(children) => {
-                let all = children.iter().map(|child| &child.bounds);
+                let all = children
+                    .iter()
+                    .step_by(stride(children.len()))
+                    .map(|child| &child.bounds);
                 Bounds::around(order, all.map(|b| (&b.widest, &b.narrowest)))
             }
         }
@@ -483,6 +495,11 @@ impl Bounds {
 
     /// Whether the bounds stay as they are with this item.
     fn contain(&self, order: Order, item: &Item) -> bool {
+        if !order.has_second {
+            let own = item.operands.as_ref();
+            return order.width(0, own, self.widest.as_ref()).is_le()
+                && order.width(0, own, self.narrowest.as_ref()).is_ge();
+        }
         let [own, widest, narrowest] =
             [&item.operands, &self.widest, &self.narrowest].map(operands);
         let is_within = |n| {

@@ -21,13 +21,14 @@
 
 use super::repeats::RecentUpdates;
 use crate::data::types::*;
+use crate::operator::channel::KeyedRows;
 use crate::operator::groups::{GroupLogic, maintain};
 use crate::operator::keying::Keyer;
-use crate::operator::ok_err::Changes;
+use crate::operator::outputs::Changes;
 use crate::operator::row_mfp::View;
 use crate::trace::footprint::Footprint;
 use plan::ScalarExpr;
-use repr::{Datum, Row, RowPacker, RowRef};
+use repr::{Datum, Row, RowRef};
 use smallvec::SmallVec;
 
 /// The bits are those of an `int4` that is not negative.
@@ -44,10 +45,7 @@ pub fn distinct_values<'s>(
     footprint: &Footprint,
     name: &str,
 ) -> Rows<'s> {
-    let logic = DistinctValues {
-        key_arity,
-        packer: RowPacker::new(),
-    };
+    let logic = DistinctValues { key_arity };
     maintain(keyed, logic, footprint, name).0
 }
 
@@ -56,8 +54,6 @@ pub fn distinct_values<'s>(
 pub struct DistinctKeys {
     key_arity: usize,
     sets: Vec<Vec<usize>>,
-    key: RowPacker,
-    member: RowPacker,
     sorted: Vec<u8>,
     recent: RecentUpdates,
 }
@@ -73,39 +69,39 @@ impl DistinctKeys {
 }
 
 impl Keyer for DistinctKeys {
-    fn add(
-        &mut self,
-        row: &View<'_, '_>,
-        time: T,
-        diff: WideDiff,
-        out: &mut Vec<KeyedUpdate>,
-    ) -> usize {
+    fn add(&mut self, row: &View<'_, '_>, time: T, diff: WideDiff, out: &mut Updates) -> usize {
         let mut bytes = 0;
-        let (key, member) = (&mut self.key, &mut self.member);
+
         let argument = |at: &usize| row.value(self.key_arity + at);
         for (number, set) in (0..).zip(&self.sets) {
-            let has_value = |(bit, at)| i32::from(!argument(at).is_null()) << bit;
-            let bits: i32 = set.iter().enumerate().map(has_value).sum();
+            let mut bits = 0i32;
+            for at in set.iter().rev() {
+                bits = bits << 1 | i32::from(!argument(at).is_null());
+            }
             let Some(value) = set.get(bits.trailing_zeros() as usize).map(argument) else {
                 continue;
             };
-            key.clear();
-            member.clear();
-            row.pack(0..self.key_arity, key);
-            key.push_inline(Datum::Int32(number));
-            if sort_key::is_decodable(*value) {
-                key.push_inline(*value);
-                member.push_inline(Datum::Null);
+            let (identity, member) = if sort_key::is_decodable(*value) {
+                (value, &Datum::Null)
             } else {
                 self.sorted.clear();
                 sort_key::push(*value, &mut self.sorted);
-                key.push(Datum::Bytes(&self.sorted));
-                member.push(*value);
-            }
-            member.push_inline(Datum::Int32(bits));
-            self.recent
-                .push((key.as_row_ref(), member.as_row_ref()), time, diff, out);
-            bytes += key.byte_len() + member.byte_len();
+                (&Datum::Bytes(&self.sorted), value)
+            };
+            bytes += out.push_with(
+                |key| {
+                    row.pack(0..self.key_arity, key);
+                    key.append_datum(&Datum::Int32(number));
+                    key.append_datum(identity);
+                },
+                |value| {
+                    value.append_datum(member);
+                    value.append_datum(&Datum::Int32(bits));
+                },
+                time,
+                diff,
+            );
+            self.recent.combine_last(out);
         }
         bytes
     }
@@ -139,7 +135,6 @@ fn unfiltered(mut expr: &ScalarExpr) -> &ScalarExpr {
 
 struct DistinctValues {
     key_arity: usize,
-    packer: RowPacker,
 }
 
 #[derive(Default)]
@@ -170,16 +165,15 @@ impl EqualValues {
 }
 
 impl DistinctValues {
-    fn output_row(&mut self, key: &Row, member: RowRef<'_>, bits: i32) -> Row {
+    fn pack_output(&self, key: &Row, member: RowRef<'_>, bits: i32, out: &mut impl Append) {
         let mut key = key.iter();
-        self.packer.extend_row(key.take_packed(self.key_arity + 1));
-        self.packer.push_inline(Datum::Int32(bits));
-        self.packer.extend_row(if member.starts_with_null() {
+        out.append_row(key.take_packed(self.key_arity + 1));
+        out.append_datum(&Datum::Int32(bits));
+        out.append_row(if member.starts_with_null() {
             key.remainder()
         } else {
             member
         });
-        self.packer.finish_row()
     }
 }
 
@@ -213,8 +207,12 @@ impl GroupLogic for DistinctValues {
                 let same = others.iter().find(|(other, _)| other == value);
                 let changed = bits & !same.map_or(0, |(_, bits)| *bits);
                 if changed != 0 {
-                    out.oks
-                        .push((self.output_row(key, value.as_ref(), changed), time, diff));
+                    out.oks.push_with(
+                        |_| {},
+                        |row| self.pack_output(key, value.as_ref(), changed, row),
+                        time,
+                        diff,
+                    );
                 }
             }
         }

@@ -12,9 +12,10 @@ use super::repeats::RecentUpdates;
 use super::{GroupOutput, LastOutput, negative_group};
 use crate::data::ordered::{self, OrderKey};
 use crate::data::types::*;
+use crate::operator::channel::{Edge, KeyedRows};
 use crate::operator::groups::{GroupLogic, Head, maintain};
 use crate::operator::keying::Keyer;
-use crate::operator::ok_err::{Changes, row_by_row};
+use crate::operator::outputs::Changes;
 use crate::operator::row_mfp::View;
 use crate::trace::footprint::{Footprint, NegativeCounter};
 use plan::AggregateExpr;
@@ -22,7 +23,6 @@ use plan::agg::AggregateFunc;
 use plan::lir::ReducePlan;
 use repr::{Datum, Row, RowPacker, RowRef, SqlError};
 use smallvec::SmallVec;
-use timely::dataflow::operators::Concat;
 
 /// The number of a section has one byte.
 pub const EXTREMES_MAX: usize = u8::MAX as usize;
@@ -45,7 +45,7 @@ pub fn with_extremes<'s>(
     let aggregates = extremes_of(plan);
     let sections = usize::from(sums.is_some()) + aggregates.iter().flatten().count();
     if let Some(sums) = sums {
-        keyed = keyed.concat(key_sums(sums, plan.group_key.len(), name));
+        keyed.push(key_sums(sums, plan.group_key.len()));
     }
     let logic = Extremes {
         aggregates,
@@ -77,7 +77,6 @@ pub struct ExtremeKeys {
     key_arity: usize,
     /// Each with the column of its argument.
     extremes: Vec<(Extreme, usize)>,
-    key: RowPacker,
     payload: RowPacker,
     order: OrderKey,
     recent: RecentUpdates,
@@ -99,47 +98,43 @@ impl ExtremeKeys {
 }
 
 impl Keyer for ExtremeKeys {
-    fn add(
-        &mut self,
-        row: &View<'_, '_>,
-        time: T,
-        diff: WideDiff,
-        out: &mut Vec<KeyedUpdate>,
-    ) -> usize {
+    fn add(&mut self, row: &View<'_, '_>, time: T, diff: WideDiff, out: &mut Updates) -> usize {
         let mut bytes = 0;
-        self.key.clear();
-        row.pack(0..self.key_arity, &mut self.key);
+
         for (extreme, column) in &self.extremes {
             let datum = row.value(*column);
             if extreme.section == 0 || !datum.is_null() {
-                let value = extreme.encode(*datum, &mut self.order, &mut self.payload);
-                self.recent
-                    .push((self.key.as_row_ref(), value), time, diff, out);
-                bytes += self.key.byte_len() + value.byte_len();
+                bytes += out.push_with(
+                    |key| row.pack(0..self.key_arity, key),
+                    |value| extreme.encode(datum, &mut self.order, &mut self.payload, value),
+                    time,
+                    diff,
+                );
+                self.recent.combine_last(out);
             }
         }
         bytes
     }
 }
 
-fn key_sums<'s>(sums: Rows<'s>, key_arity: usize, name: &str) -> KeyedRows<'s> {
-    let mut order = OrderKey::default();
-    let (keyed, _) = row_by_row(
-        sums,
-        &format!("{name} (keys of sums)"),
-        move |(row, time, diff), out| {
-            let mut columns = row.iter();
-            let key = columns.take_packed(key_arity).to_row();
-            order.begin(0);
-            out.oks.push((
-                (key, order.finish(Some(columns.remainder())).to_row()),
-                time,
-                diff,
-            ));
-            row.byte_len()
-        },
-    );
-    keyed
+/// Puts the results of the sums into section 0.
+fn key_sums(sums: Rows<'_>, key_arity: usize) -> Edge<'_> {
+    let order_key = ordered::section_start(0);
+    Edge::by_key(sums)
+        .keyed_by_prefix(key_arity, false)
+        .transformed(move |updates| {
+            for sums in std::mem::take(updates).iter() {
+                updates.push_with(
+                    |key| key.append_row(sums.key),
+                    |value| {
+                        value.append_row(order_key.as_ref());
+                        value.append_row(sums.value);
+                    },
+                    sums.time,
+                    sums.diff,
+                );
+            }
+        })
 }
 
 #[derive(Clone, Copy)]
@@ -151,24 +146,29 @@ struct Extreme {
 impl Extreme {
     /// The value is the payload only if the order key does not determine it. Of equal values, `min` is the
     /// least by its bytes, and `max` the greatest.
-    #[inline]
-    fn encode<'a>(
+    #[inline(always)]
+    fn encode(
         self,
-        datum: Datum<'_>,
-        order: &'a mut OrderKey,
+        datum: &Datum<'_>,
+        order: &mut OrderKey,
         payload: &mut RowPacker,
-    ) -> RowRef<'a> {
+        out: &mut impl Append,
+    ) {
+        if ordered::pack_integer_key(self.section, datum, self.is_greatest, out) {
+            return;
+        }
         order.begin(self.section);
         order.push(datum, self.is_greatest, true);
-        if !datum.is_null() && sort_key::is_decodable(datum) {
-            return order.finish(None);
+        if !datum.is_null() && sort_key::is_decodable(*datum) {
+            return order.finish(out);
         }
         payload.clear();
-        payload.push(datum);
+        payload.push(*datum);
         if self.is_greatest {
             order.push_inverted(payload.as_row_ref());
         }
-        order.finish(Some(payload.as_row_ref()))
+        order.finish(out);
+        out.append_row(payload.as_row_ref());
     }
 }
 

@@ -5,11 +5,11 @@
 //! of others. The lead is a lower bound of the candidate's size. If no group dominates, the general limit
 //! of a query's memory applies.
 
-use crate::data::types::{KeyedRows, KeyedUpdate, WideDiff};
+use crate::data::types::{Update, WideDiff};
+use crate::operator::channel::{Edge, KeyedRows};
 use crate::trace::footprint::Footprint;
 use plan::AggregateExpr;
 use repr::Row;
-use timely::dataflow::operators::Inspect;
 
 /// Ends the dataflow when the values of one list exceed `bytes_max`. Each row has a value for each aggregate.
 pub fn limit_lists<'s>(
@@ -20,7 +20,7 @@ pub fn limit_lists<'s>(
 ) -> KeyedRows<'s> {
     let keeps_all = |i: &usize| aggregates[*i].func.collects() && !aggregates[*i].distinct;
     let lists = (0..aggregates.len()).filter(keeps_all);
-    let mut votes: Vec<Vote> = lists
+    let votes: Vec<Vote> = lists
         .map(|aggregate| Vote {
             aggregate,
             ..Vote::default()
@@ -29,18 +29,21 @@ pub fn limit_lists<'s>(
     if votes.is_empty() {
         return rows;
     }
-    let footprint = footprint.clone();
-    rows.inspect(move |update| {
-        for vote in &mut votes {
-            vote.count(update);
-            if vote.lead_bytes > bytes_max {
-                footprint.end_early(&plan::agg::too_large());
+    let limited = |edge: Edge<'s>| {
+        let (footprint, mut votes) = (footprint.clone(), votes.clone());
+        edge.transformed(move |updates| {
+            for vote in &mut votes {
+                updates.iter().for_each(|update| vote.count(update));
+                if vote.lead_bytes > bytes_max {
+                    footprint.end_early(&plan::agg::too_large());
+                }
             }
-        }
-    })
+        })
+    };
+    rows.into_iter().map(limited).collect()
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Vote {
     aggregate: usize,
     candidate: Row,
@@ -48,17 +51,22 @@ struct Vote {
 }
 
 impl Vote {
-    fn count(&mut self, ((key, values), _, diff): &KeyedUpdate) {
-        let mut values = values.as_ref().iter();
+    fn count(
+        &mut self,
+        Update {
+            key, value, diff, ..
+        }: Update<'_>,
+    ) {
+        let mut values = value.iter();
         values.skip_n(self.aggregate);
         let value = values.take_packed(1);
         if value.starts_with_null() {
             return;
         }
         if self.lead_bytes == 0 {
-            self.candidate.clone_from(key);
+            self.candidate = key.to_row();
         }
-        self.lead_bytes = if *diff > WideDiff::ZERO && self.candidate == *key {
+        self.lead_bytes = if diff > WideDiff::ZERO && self.candidate.as_ref() == key {
             self.lead_bytes + value.byte_len()
         } else {
             self.lead_bytes.saturating_sub(value.byte_len())

@@ -1,12 +1,12 @@
 //! Sums a worker's own rows per group before they are exchanged.
 
-use crate::data::types::{KeyedUpdate, T, WideDiff};
+use crate::data::types::{T, Updates, WideDiff};
 use crate::operator::accum::{AccumPlan, CounterPacker, Sparse};
-use crate::operator::keying::Keyer;
-use crate::operator::row_mfp::View;
+use crate::operator::keying::{Keyer, add_rows};
+use crate::operator::row_mfp::{BlockView, RowMask, View};
 use crate::trace::footprint::Footprint;
 use hashbrown::HashTable;
-use repr::{Datum, Row, RowPacker};
+use repr::{BLOCK_ROWS, Row, RowPacker};
 use std::cell::Cell;
 use std::rc::Rc;
 
@@ -17,6 +17,8 @@ pub struct LocalSums {
     summands: Summands,
     time: T,
     rows: usize,
+    /// The group of the previous row, which the next one often has, too.
+    last_group: usize,
     keys: Vec<Row>,
     slots: Vec<i128>,
     sparse: Vec<Sparse>,
@@ -33,8 +35,8 @@ pub struct LocalSums {
 
 /// The meaning of the columns after the key.
 pub enum Summands {
-    /// Arguments of a row. It has the column for each argument of the plan; `None` stands for NULL.
-    Rows(Vec<Option<usize>>),
+    /// Arguments of a row. The plan has their columns.
+    Rows,
     /// A set, bits and a value (see `distinct`). It has the argument of the plan for each set and bit.
     DistinctValues(Vec<Vec<usize>>),
 }
@@ -50,11 +52,7 @@ impl Summands {
         sparse: &mut Sparse,
     ) {
         match self {
-            Summands::Rows(columns) => {
-                let args =
-                    |arg: usize| columns[arg].map_or(&Datum::Null, |column| row.value(column));
-                plan.accumulate(args, diff, slots, sparse);
-            }
+            Summands::Rows => plan.accumulate(|column| row.value(column), diff, slots, sparse),
             Summands::DistinctValues(sets) => {
                 let [set, bits, value] = [3, 2, 1].map(|back| row.value(row.arity() - back));
                 for (bit, arg) in sets[set.unwrap_int32() as usize].iter().enumerate() {
@@ -83,6 +81,7 @@ impl LocalSums {
             plan,
             time: 0,
             rows: 0,
+            last_group: 0,
             keys: vec![],
             slots: vec![],
             sparse: vec![],
@@ -94,10 +93,39 @@ impl LocalSums {
         }
     }
 
+    #[inline(always)]
+    fn make_room(&mut self, time: T, out: &mut Updates) {
+        if time != self.time || self.keys.len() >= LOCAL_GROUPS_MAX {
+            self.flush(out);
+            self.time = time;
+        }
+    }
+
     /// The index of the row's group, which is added if it is new.
+    #[inline(always)]
+    fn group_of(&mut self, row: &View<'_, '_>) -> usize {
+        self.rows += 1;
+        let short = Fingerprint::short(row, self.key_arity);
+        let known = short.and_then(|short| self.table.find(short.hash(), |(of, _)| *of == short));
+        let group = match known {
+            Some((_, group)) => *group as usize,
+            None => self.group_by_packed_key(row, short),
+        };
+        self.last_group = group;
+        group
+    }
+
     fn group_by_packed_key(&mut self, row: &View<'_, '_>, short: Option<Fingerprint>) -> usize {
         row.pack(0..self.key_arity, &mut self.packer);
         let key = self.packer.as_row_ref();
+        if self
+            .keys
+            .get(self.last_group)
+            .is_some_and(|last| last.as_ref() == key)
+        {
+            self.packer.clear();
+            return self.last_group;
+        }
         let print = short.unwrap_or_else(|| Fingerprint::Long(key.hash64()));
         let is_same = |(of, group): &(Fingerprint, u32)| {
             *of == print && self.keys[*group as usize].as_ref() == key
@@ -116,13 +144,7 @@ impl LocalSums {
 }
 
 impl Keyer for LocalSums {
-    fn add(
-        &mut self,
-        row: &View<'_, '_>,
-        time: T,
-        diff: WideDiff,
-        out: &mut Vec<KeyedUpdate>,
-    ) -> usize {
+    fn add(&mut self, row: &View<'_, '_>, time: T, diff: WideDiff, out: &mut Updates) -> usize {
         if self.bypass > 0 {
             row.pack(0..self.key_arity, &mut self.packer);
             self.bypass -= 1;
@@ -130,24 +152,19 @@ impl Keyer for LocalSums {
             let mut sparse = Sparse::default();
             self.summands
                 .add(&self.plan, row, diff, &mut self.scratch, &mut sparse);
-            let (bytes, key) = (self.packer.byte_len(), self.packer.finish_row());
-            let update = self
-                .counters
-                .update(&self.scratch, &sparse, self.plan.counts_only_rows());
-            out.extend(update.map(|(value, diff)| ((key, value), time, diff)));
+            let bytes = self.packer.byte_len();
+            self.counters.push(
+                &self.plan,
+                (self.packer.as_row_ref(), time),
+                &mut self.scratch,
+                &sparse,
+                out,
+            );
+            self.packer.clear();
             return bytes;
         }
-        if time != self.time || self.keys.len() >= LOCAL_GROUPS_MAX {
-            self.flush(out);
-            self.time = time;
-        }
-        self.rows += 1;
-        let short = Fingerprint::short(row, self.key_arity);
-        let known = short.and_then(|short| self.table.find(short.hash(), |(of, _)| *of == short));
-        let group = match known {
-            Some((_, group)) => *group as usize,
-            None => self.group_by_packed_key(row, short),
-        };
+        self.make_room(time, out);
+        let group = self.group_of(row);
         let width = self.plan.slots();
         let slots = &mut self.slots[group * width..(group + 1) * width];
         self.summands
@@ -155,16 +172,47 @@ impl Keyer for LocalSums {
         self.keys[group].byte_len()
     }
 
-    fn flush(&mut self, out: &mut Vec<KeyedUpdate>) {
+    fn add_block(&mut self, block: &BlockView<'_>, out: &mut Updates) -> usize {
+        if self.bypass > 0 || !matches!(self.summands, Summands::Rows) {
+            return add_rows(self, block, out);
+        }
+        self.make_room(block.time(), out);
+        // A direct-mapped cache of places in `groups`. After a collision, a group is listed twice.
+        let (mut groups, mut places) = (
+            Vec::<(usize, RowMask)>::with_capacity(BLOCK_ROWS),
+            [0u8; BLOCK_ROWS],
+        );
+        block.for_each(
+            self.key_arity,
+            #[inline(always)]
+            |index, key| {
+                let group = self.group_of(key);
+                let place = &mut places[group % BLOCK_ROWS];
+                match groups.get_mut(usize::from(*place)) {
+                    Some((listed, rows)) if *listed == group => *rows |= 1 << index,
+                    Some(_) | None => {
+                        *place = groups.len() as u8;
+                        groups.push((group, 1 << index));
+                    }
+                }
+            },
+        );
+        self.plan
+            .accumulate_block(block, &groups, &mut self.slots, &mut self.sparse);
+        groups
+            .iter()
+            .map(|(group, _)| self.keys[*group].byte_len())
+            .sum()
+    }
+
+    fn flush(&mut self, out: &mut Updates) {
         if self.rows >= SAMPLE_ROWS_MIN && self.keys.len() > self.rows / 2 {
             self.bypass = BYPASS_ROWS;
         }
-        let counters = self.slots.chunks_exact(self.plan.slots());
+        let counters = self.slots.chunks_exact_mut(self.plan.slots());
         for (key, (slots, sparse)) in self.keys.drain(..).zip(counters.zip(self.sparse.drain(..))) {
-            let update = self
-                .counters
-                .update(slots, &sparse, self.plan.counts_only_rows());
-            out.extend(update.map(|(value, diff)| ((key, value), self.time, diff)));
+            self.counters
+                .push(&self.plan, (key.as_ref(), self.time), slots, &sparse, out);
         }
         self.slots.clear();
         self.table.clear();
@@ -200,7 +248,12 @@ impl Fingerprint {
             if len > size_of::<u64>() {
                 return None;
             }
-            word = (bytes.iter()).fold(word, |word, byte| word << 8 | u64::from(*byte));
+            word = match *bytes {
+                [a, b] => word << 16 | u64::from(u16::from_be_bytes([a, b])),
+                [a, b, c] => word << 24 | u64::from(u32::from_be_bytes([0, a, b, c])),
+                [a, b, c, d] => word << 32 | u64::from(u32::from_be_bytes([a, b, c, d])),
+                _ => (bytes.iter()).fold(word, |word, byte| word << 8 | u64::from(*byte)),
+            };
         }
         Some(Fingerprint::Short(word, len as u8))
     }

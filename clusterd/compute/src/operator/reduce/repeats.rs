@@ -1,8 +1,7 @@
 //! Adds up equal updates of one message, so that frequent values are exchanged and sorted once.
 
-use crate::data::types::{KeyedUpdate, T, WideDiff};
-use crate::operator::ok_err::CONTAINER_LEN;
-use repr::RowRef;
+use crate::data::types::Updates;
+use crate::data::updates::MESSAGE_UPDATES;
 
 /// A shorter message is not worth the memory of the table.
 const UPDATES_MIN: usize = 16;
@@ -29,40 +28,32 @@ struct Slot {
 }
 
 impl RecentUpdates {
-    #[inline]
-    pub fn push(
-        &mut self,
-        (key, value): (RowRef<'_>, RowRef<'_>),
-        time: T,
-        diff: WideDiff,
-        out: &mut Vec<KeyedUpdate>,
-    ) {
+    /// Adds the last update of the message to an equal one, if it finds any.
+    #[inline(always)]
+    pub fn combine_last(&mut self, out: &mut Updates) {
         if self.bypass > 0 {
             self.bypass -= 1;
         } else if out.len() >= UPDATES_MIN {
-            self.slots.resize(CONTAINER_LEN, Slot::default());
-            let hash = key.hash64() ^ value.hash64();
+            if self.slots.is_empty() {
+                self.slots = vec![Slot::default(); MESSAGE_UPDATES];
+            }
+            let hash = out.whole_row(out.len() - 1).hash64();
             let (slot, tag) = (
-                &mut self.slots[hash as usize % CONTAINER_LEN],
+                &mut self.slots[hash as usize % MESSAGE_UPDATES],
                 (hash >> 48) as u16,
             );
-            if slot.tag == tag
-                && let Some(((other_key, other), at, sum)) = out.get_mut(usize::from(slot.position))
-                && (other.as_ref(), other_key.as_ref(), *at) == (value, key, time)
-            {
-                *sum += diff;
+            if slot.tag == tag && out.add_last_to(slot.position.into()) {
                 self.debt = self.debt.saturating_sub(MISSES_PER_HIT);
                 return;
             }
             self.debt += 1;
-            if self.debt == CONTAINER_LEN {
+            if self.debt == MESSAGE_UPDATES {
                 (self.debt, self.bypass) = (0, BYPASS_UPDATES);
             }
             *slot = Slot {
                 tag,
-                position: out.len() as u16,
+                position: (out.len() - 1) as u16,
             };
         }
-        out.push(((key.to_row(), value.to_row()), time, diff));
     }
 }

@@ -18,17 +18,22 @@ use super::list_limit::limit_lists;
 use super::statistics::{Frequencies, Ranking};
 use super::values::{Values, datum};
 use super::{GroupOutput, LastOutput, compose, negative_group};
+use crate::data::ordered;
 use crate::data::types::*;
 use crate::operator::accum::{Accum, AccumPlan};
+use crate::operator::channel::KeyedRows;
 use crate::operator::groups::{GroupLogic, maintain};
-use crate::operator::ok_err::Changes;
+use crate::operator::keying::Keying;
+use crate::operator::outputs::Changes;
+use crate::operator::presorting::presorted;
 use crate::trace::footprint::{Footprint, NegativeCounter};
 use plan::agg::{AggregateFunc, ReductionKind, Statistic};
 use plan::lir::ReducePlan;
+use plan::mir::ColumnOrder;
 use plan::{AggregateExpr, Mfp, ScalarExpr, guarded};
 use repr::{Datum, Row, RowArena, RowPacker, RowRef, SqlError, SqlType};
 
-/// Groups the output of [`key_and_arguments`].
+/// Groups the output of [`keying`].
 pub fn reduce<'s>(
     mut keyed: KeyedRows<'s>,
     plan: &ReducePlan,
@@ -38,22 +43,61 @@ pub fn reduce<'s>(
     if footprint.is_of_query() {
         keyed = limit_lists(keyed, &plan.aggregates, QUERY_LIST_BYTES_MAX, footprint);
     }
-    maintain(keyed, logic_of_rows(plan, footprint), footprint, name)
+    maintain(
+        keyed,
+        Sets {
+            is_presorted: sorted_argument(plan).is_some(),
+            ..new_logic(plan, footprint)
+        },
+        footprint,
+        name,
+    )
 }
 
-/// An MFP that evaluates the key and then each aggregate's argument over the output of `input`.
-pub fn key_and_arguments(input: &Mfp, plan: &ReducePlan) -> Mfp {
+/// Evaluates the key and then each aggregate's argument over the output of `input`.
+pub fn keying(input: &Mfp, plan: &ReducePlan) -> Keying {
     let args = plan.aggregates.iter().map(|aggregate| &aggregate.expr);
     let exprs: Vec<ScalarExpr> = plan.group_key.iter().chain(args).cloned().collect();
-    compose(input, &exprs)
+    let (mfp, keys) = (compose(input, &exprs), plan.group_key.len());
+    match sorted_argument(plan) {
+        Some(column) => presorted(
+            mfp,
+            keys,
+            &[ColumnOrder {
+                column,
+                desc: false,
+                nulls_last: true,
+            }],
+        ),
+        None => Keying::split(&mfp, keys, false),
+    }
+}
+
+/// The aggregate by whose argument rows are presorted. With a list, `limit_lists` needs plain rows.
+fn sorted_argument(plan: &ReducePlan) -> Option<usize> {
+    let sorts = |of: &AggregateExpr| {
+        matches!(
+            of.func,
+            AggregateFunc::OrderStatistic(Statistic::Percentile(_) | Statistic::Mode { .. }, _)
+        )
+    };
+    plan.aggregates
+        .iter()
+        .position(sorts)
+        .filter(|_| !plan.aggregates.iter().any(|of| of.func.collects()))
 }
 
 /// Computes any aggregates from updates that have the group's key, and a row of their arguments.
 pub fn logic_of_rows(plan: &ReducePlan, footprint: &Footprint) -> impl GroupLogic + use<> {
+    new_logic(plan, footprint)
+}
+
+fn new_logic(plan: &ReducePlan, footprint: &Footprint) -> Sets {
     let aggregates = &plan.aggregates;
     let parts = (0..aggregates.len()).map(|i| Part::new(&aggregates[i], &aggregates[..i]));
     Sets {
         parts: parts.collect(),
+        is_presorted: false,
         output: GroupOutput::new(plan),
         negative_counter: footprint.negative_counter(),
         list_bytes_max: if footprint.is_of_query() {
@@ -284,6 +328,8 @@ fn add(plan: &AccumPlan, accum: &mut Accum, value: Datum<'_>, diff: WideDiff) {
 
 struct Sets {
     parts: Vec<Part>,
+    /// Whether rows arrive with order keys.
+    is_presorted: bool,
     output: GroupOutput,
     negative_counter: NegativeCounter,
     /// Size in bytes beyond which a list cannot become a value any more.
@@ -354,6 +400,11 @@ impl GroupLogic for Sets {
             state.parts = self.parts.iter().map(Part::state).collect();
             state.bytes = state.parts.iter().map(AggregateState::heap_bytes).sum();
         }
+        let args = if self.is_presorted {
+            ordered::payload(args)
+        } else {
+            args
+        };
         let mut args = args.iter();
         for (part, kept) in self.parts.iter().zip(&mut state.parts) {
             part.apply(kept, args.take_packed(1), diff, &mut state.bytes);

@@ -16,12 +16,12 @@ use super::sets::keeps_all_values;
 use super::{compose, total};
 use crate::data::types::*;
 use crate::operator::accum::AccumPlan;
+use crate::operator::channel::KeyedRows;
 use crate::operator::keying::{Keyer, Keying, key_rows};
 use crate::operator::row_mfp::RowMfp;
 use crate::trace::footprint::Footprint;
 use plan::lir::ReducePlan;
 use plan::{AggregateExpr, Mfp, ScalarExpr};
-use timely::dataflow::operators::Concat;
 
 pub struct Stages<'a> {
     plan: &'a ReducePlan,
@@ -144,7 +144,7 @@ impl<'a> Stages<'a> {
                 Keying::new(columns, vec![self.sums_of_values()]),
                 &name,
             );
-            summed = summed.concat(keyed.remove(0));
+            summed.extend(keyed.remove(0));
         }
         total(summed, &self.plan_of_sums(mfp), footprint, name)
     }
@@ -191,9 +191,9 @@ impl<'a> Stages<'a> {
             .iter()
             .map(|(is_distinct, at)| (!is_distinct).then_some(keys + at));
         Box::new(LocalSums::new(
-            accum,
+            accum.over_columns(&Vec::from_iter(columns)),
             keys,
-            Summands::Rows(columns.collect()),
+            Summands::Rows,
         ))
     }
 

@@ -5,6 +5,7 @@
 //! place. They give up on whatever is rare: an error, a numeric of more than 38 digits, a float
 //! that is not finite. The interpreter then evaluates the row.
 
+use super::column::{Vector, VectorType};
 use plan::Func;
 use repr::{Datum, Numeric};
 
@@ -63,6 +64,37 @@ impl Arithmetic {
         Some(())
     }
 
+    /// `None` if it gives up for any row.
+    pub fn of_vectors(self, x: &Vector, y: &Vector) -> Option<Box<Vector>> {
+        if let (
+            Self::Multiply,
+            VectorType::Numeric { scale: a },
+            VectorType::Numeric { scale: b },
+        ) = (self, x.ty, y.ty)
+        {
+            let mut product = x.combined(y, i64::checked_mul)?;
+            product.ty = VectorType::Numeric {
+                scale: Numeric::from_small(0, a + b)?.scale(),
+            };
+            return Some(product);
+        }
+        let (x, y) = (x.aligned_with(y)?, y.aligned_with(x)?);
+        let result = match self {
+            Self::Add => x.combined(&y, i64::checked_add),
+            Self::Subtract => x.combined(&y, i64::checked_sub),
+            Self::Multiply => x.combined(&y, i64::checked_mul),
+            Self::Divide => x.combined(&y, i64::checked_div),
+            Self::Remainder => x.combined(&y, i64::checked_rem),
+        };
+        result.filter(|result| {
+            result.ty != VectorType::Int32
+                || result
+                    .values
+                    .iter()
+                    .all(|value| i32::try_from(*value).is_ok())
+        })
+    }
+
     #[inline(always)]
     fn of_integers(self, x: i64, y: i64) -> Option<i64> {
         match self {
@@ -89,9 +121,9 @@ impl Arithmetic {
     /// For mantissas of 64 bits, in the result too.
     #[inline(always)]
     fn of_small_numerics(self, x: &Numeric, y: &Numeric) -> Option<Numeric> {
-        let (a, b) = (small_mantissa(x)?, small_mantissa(y)?);
+        let (a, b) = (x.small_mantissa()?, y.small_mantissa()?);
         if self == Self::Multiply {
-            return Numeric::from_parts(a.checked_mul(b)?.into(), x.scale() + y.scale()).ok();
+            return Numeric::from_small(a.checked_mul(b)?, x.scale() + y.scale());
         }
         let aligned = |mantissa: i64, digits: u16| {
             mantissa.checked_mul(*POWERS_OF_TEN.get(usize::from(digits))?)
@@ -105,7 +137,7 @@ impl Arithmetic {
             Self::Subtract => a.checked_sub(b)?,
             Self::Multiply | Self::Divide | Self::Remainder => return None,
         };
-        Numeric::from_parts(result.into(), scale).ok()
+        Numeric::from_small(result, scale)
     }
 
     #[inline(never)]
@@ -131,12 +163,6 @@ const POWERS_OF_TEN: [i64; 19] = {
     powers
 };
 
-#[inline(always)]
-fn small_mantissa(value: &Numeric) -> Option<i64> {
-    let mantissa = i64::try_from(value.mantissa()).ok()?;
-    value.is_finite().then_some(mantissa)
-}
-
 impl Widening {
     pub fn of(func: Func) -> Option<Widening> {
         Some(match func.name() {
@@ -145,6 +171,15 @@ impl Widening {
             "cast_int4_to_numeric" | "cast_int8_to_numeric" => Self::Numeric,
             _ => return None,
         })
+    }
+
+    pub fn of_vector(self, integers: &Vector) -> Option<Box<Vector>> {
+        let ty = match self {
+            Self::Int64 => VectorType::Int64,
+            Self::Numeric => VectorType::Numeric { scale: 0 },
+            Self::Float64 => return None,
+        };
+        Some(Box::new(Vector { ty, ..*integers }))
     }
 
     /// Writes the result to `out`; `None` if it gives up.
@@ -158,7 +193,7 @@ impl Widening {
         match self {
             Self::Int64 => *out = Datum::Int64(value),
             Self::Float64 => *out = Datum::Float64(value as f64),
-            Self::Numeric => *out = Datum::Numeric(Numeric::from_parts(value.into(), 0).ok()?),
+            Self::Numeric => *out = Datum::Numeric(Numeric::from_small(value, 0)?),
         }
         Some(())
     }

@@ -3,13 +3,16 @@
 //! Most filters and CASE conditions have this form once their literals are columns. Such a
 //! condition cannot fail, and only whether it is true matters, not whether it is false or NULL.
 
+use super::column::{Column, RowMask};
 use plan::{Func, ScalarExpr};
 use repr::Datum;
 use std::cmp::Ordering::{self, Equal, Greater, Less};
 
 /// A conjunction of comparisons.
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Comparisons(Vec<Comparison>);
 
+#[derive(Clone, PartialEq, Eq, Hash)]
 struct Comparison {
     left: usize,
     right: usize,
@@ -67,8 +70,37 @@ impl Comparisons {
         true
     }
 
+    pub fn operands(&self) -> impl Iterator<Item = usize> {
+        self.0
+            .iter()
+            .flat_map(|comparison| [comparison.left, comparison.right])
+    }
+
+    /// The rows of a block in which they are true. `None` unless all operands are vectors.
+    pub fn true_rows(&self, columns: &[Column<'_>]) -> Option<RowMask> {
+        self.0.iter().try_fold(RowMask::MAX, |rows, comparison| {
+            let (x, y) = (
+                columns[comparison.left].as_vector()?,
+                columns[comparison.right].as_vector()?,
+            );
+            let (x, y) = (x.aligned_with(y)?, y.aligned_with(x)?);
+            let accepted =
+                match [Less, Equal, Greater].map(|order| comparison.accepted & bit(order) != 0) {
+                    [true, false, false] => x.rows_where(&y, i64::lt),
+                    [true, true, false] => x.rows_where(&y, i64::le),
+                    [false, false, true] => x.rows_where(&y, i64::gt),
+                    [false, true, true] => x.rows_where(&y, i64::ge),
+                    [false, _, false] => x.rows_where(&y, i64::eq),
+                    [true, _, true] => x.rows_where(&y, i64::ne),
+                };
+            Some(rows & accepted)
+        })
+    }
+
     #[inline(always)]
     pub fn are_true(&self, columns: &[Datum<'_>]) -> bool {
+        // It does not stop early, because a branch on the data is often mispredicted.
+        let mut all = true;
         for comparison in &self.0 {
             let order = match (&columns[comparison.left], &columns[comparison.right]) {
                 (Datum::Int64(a), Datum::Int64(b)) => a.cmp(b),
@@ -79,11 +111,9 @@ impl Comparisons {
                 (Datum::Null, _) | (_, Datum::Null) => return false,
                 (a, b) => a.cmp(b),
             };
-            if comparison.accepted & bit(order) == 0 {
-                return false;
-            }
+            all &= comparison.accepted & bit(order) != 0;
         }
-        true
+        all
     }
 }
 

@@ -1,8 +1,8 @@
 //! The expressions and predicates of an MFP as a list of steps over numbered slots.
 //!
 //! The first slots hold the literals, the next ones the decoded columns, and each step that has a
-//! value writes one more. Arithmetic and comparisons have steps of their own; the interpreter
-//! evaluates whatever else there is.
+//! value writes one more. Arithmetic, comparisons and most calls have steps of their own; the
+//! interpreter evaluates whatever else there is.
 //!
 //! ```text
 //! Filter (#1 <= 90), Map (#0 * (1 - #1))
@@ -14,11 +14,16 @@
 //! Only arguments that are always evaluated become steps: not those of CASE, COALESCE, AND or OR. A
 //! program does not say which error a row has; if a step fails, the caller asks the interpreter.
 
+mod by_column;
+
 use super::arithmetic::{Arithmetic, Widening};
 use super::comparisons::Comparisons;
 use plan::scalar::EvalCtx;
+use plan::scalar::func::{Func, Kind};
 use plan::{ScalarExpr, guarded};
-use repr::{Datum, RowArena};
+use repr::{Datum, RowArena, SqlType};
+use std::collections::HashMap;
+use std::hint::select_unpredictable;
 
 pub struct Program {
     steps: Vec<Step>,
@@ -26,8 +31,10 @@ pub struct Program {
     first: usize,
     /// The number of slots.
     slots: usize,
-    /// Whether a step calls the interpreter.
-    interprets: bool,
+    /// Whether a step calls a function.
+    calls: bool,
+    /// The slots of the `Test` steps.
+    tests: HashMap<Comparisons, usize>,
 }
 
 /// With a tag of its own, which is quicker to read than one within an expression.
@@ -36,9 +43,12 @@ enum Step {
     Map(ScalarExpr),
     Arithmetic(Arithmetic, usize, usize),
     Widen(Widening, usize),
-    /// A CASE whose value is one of two slots.
+    Call(Box<Call>),
+    /// Whether a condition is true; never NULL.
+    Test(Comparisons),
+    /// A CASE whose value is one of two slots, by the slot of a `Test`.
     Choose {
-        when: Comparisons,
+        when: usize,
         then: usize,
         els: usize,
     },
@@ -46,6 +56,40 @@ enum Step {
     Filter(ScalarExpr),
     /// As `Filter`.
     Compare(Comparisons),
+}
+
+/// A function that is not lazy, with the slots of its arguments.
+struct Call {
+    func: Func,
+    ty: SqlType,
+    args: Vec<usize>,
+}
+
+const CALL_ARGUMENTS_MAX: usize = 3;
+
+impl Call {
+    /// Writes the result to `out`; `None` if it fails.
+    #[inline(never)]
+    fn apply<'a>(
+        &self,
+        ctx: &EvalCtx,
+        slots: &[Datum<'a>],
+        arena: &'a RowArena,
+        out: &mut Datum<'a>,
+    ) -> Option<()> {
+        let result = match self.args[..] {
+            [x] => self
+                .func
+                .apply(ctx, &self.ty, std::slice::from_ref(&slots[x]), arena),
+            [x, y] => self.func.apply(ctx, &self.ty, &[slots[x], slots[y]], arena),
+            [x, y, z] => self
+                .func
+                .apply(ctx, &self.ty, &[slots[x], slots[y], slots[z]], arena),
+            _ => unreachable!("other calls are interpreted"),
+        };
+        *out = result.ok()?;
+        Some(())
+    }
 }
 
 impl Program {
@@ -56,7 +100,8 @@ impl Program {
             steps: vec![],
             first: slots,
             slots,
-            interprets: false,
+            calls: false,
+            tests: HashMap::new(),
         }
     }
 
@@ -64,11 +109,15 @@ impl Program {
         self.slots
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.steps.is_empty()
+    }
+
     pub fn can_fail(&self) -> bool {
         !self
             .steps
             .iter()
-            .all(|step| matches!(step, Step::Compare(_) | Step::Choose { .. }))
+            .all(|step| matches!(step, Step::Compare(_) | Step::Test(_) | Step::Choose { .. }))
     }
 
     /// Adds the steps that compute the expression; returns the slot of its value.
@@ -86,7 +135,32 @@ impl Program {
                 _ => {}
             }
         }
-        let step = self.direct_step(&mut expr).unwrap_or(Step::Map(expr));
+        let step = self.direct_step(&mut expr).or_else(|| self.call(&mut expr));
+        self.push_value(step.unwrap_or(Step::Map(expr)))
+    }
+
+    fn call(&mut self, expr: &mut ScalarExpr) -> Option<Step> {
+        let ScalarExpr::Call { func, args, ty } = expr else {
+            return None;
+        };
+        if matches!(func.def().kind, Kind::Lazy(_))
+            || !(1..=CALL_ARGUMENTS_MAX).contains(&args.len())
+        {
+            return None;
+        }
+        let args = args
+            .iter_mut()
+            .map(|arg| self.replace_by_slot(arg))
+            .collect();
+        Some(Step::Call(Box::new(Call {
+            func: *func,
+            ty: ty.clone(),
+            args,
+        })))
+    }
+
+    /// Returns the slot of the step.
+    fn push_value(&mut self, step: Step) -> usize {
         self.push(step);
         self.slots += 1;
         self.slots - 1
@@ -108,7 +182,12 @@ impl Program {
                 else {
                     return None;
                 };
-                let when = self.comparisons(cond)?;
+                let test = self.comparisons(cond)?;
+                let when = match self.tests.get(&test) {
+                    Some(slot) => *slot,
+                    None => self.push_value(Step::Test(test.clone())),
+                };
+                self.tests.insert(test, when);
                 Some(Step::Choose { when, then, els })
             }
             ScalarExpr::Column(_)
@@ -142,7 +221,7 @@ impl Program {
     }
 
     fn push(&mut self, step: Step) {
-        self.interprets |= matches!(step, Step::Map(_) | Step::Filter(_));
+        self.calls |= matches!(step, Step::Call(_) | Step::Map(_) | Step::Filter(_));
         self.steps.push(step);
     }
 
@@ -157,7 +236,7 @@ impl Program {
     ) -> Option<bool> {
         if self.steps.is_empty() {
             Some(true)
-        } else if self.interprets {
+        } else if self.calls {
             self.run_guarded(ctx, slots, arena)
         } else {
             self.run_steps(ctx, slots, arena)
@@ -183,19 +262,49 @@ impl Program {
         let mut next = self.first;
         for step in &self.steps {
             let (known, rest) = slots.split_at_mut(next);
-            match step {
-                Step::Arithmetic(op, x, y) => op.apply(&known[*x], &known[*y], &mut rest[0])?,
-                Step::Widen(op, x) => op.apply(&known[*x], &mut rest[0])?,
-                Step::Map(expr) => rest[0] = expr.eval(ctx, known, arena).ok()?,
-                Step::Choose { when, then, els } => {
-                    rest[0] = known[*if when.are_true(known) { then } else { els }];
-                }
-                Step::Compare(comparisons) if comparisons.are_true(known) => continue,
-                Step::Filter(expr) if expr.eval(ctx, known, arena).ok()?.is_true() => continue,
-                Step::Compare(_) | Step::Filter(_) => return Some(false),
+            match step.run(ctx, known, rest, arena)? {
+                StepOutcome::Value => next += 1,
+                StepOutcome::Passed => {}
+                StepOutcome::Dropped => return Some(false),
             }
-            next += 1;
         }
         Some(true)
+    }
+}
+
+enum StepOutcome {
+    Value,
+    Passed,
+    Dropped,
+}
+
+impl Step {
+    /// Writes its value, if any, to the first of the `rest` of the slots. `None` if it fails.
+    #[inline(always)]
+    fn run<'a>(
+        &'a self,
+        ctx: &EvalCtx,
+        known: &[Datum<'a>],
+        rest: &mut [Datum<'a>],
+        arena: &'a RowArena,
+    ) -> Option<StepOutcome> {
+        match self {
+            Step::Arithmetic(op, x, y) => op.apply(&known[*x], &known[*y], &mut rest[0])?,
+            Step::Widen(op, x) => op.apply(&known[*x], &mut rest[0])?,
+            Step::Map(expr) => rest[0] = expr.eval(ctx, known, arena).ok()?,
+            Step::Choose { when, then, els } => {
+                rest[0] = known[select_unpredictable(known[*when].is_true(), *then, *els)];
+            }
+            Step::Test(test) => rest[0] = Datum::Bool(test.are_true(known)),
+            Step::Call(call) => call.apply(ctx, known, arena, &mut rest[0])?,
+            Step::Compare(comparisons) if comparisons.are_true(known) => {
+                return Some(StepOutcome::Passed);
+            }
+            Step::Filter(expr) if expr.eval(ctx, known, arena).ok()?.is_true() => {
+                return Some(StepOutcome::Passed);
+            }
+            Step::Compare(_) | Step::Filter(_) => return Some(StepOutcome::Dropped),
+        }
+        Some(StepOutcome::Value)
     }
 }

@@ -10,7 +10,7 @@ pub struct Slots {
     /// Packed columns, of earlier rows too.
     slices: Vec<RowRef<'static>>,
     /// What the literals borrow from; it is never changed.
-    _literals: Vec<Row>,
+    literals: Vec<Row>,
 }
 
 impl Slots {
@@ -24,8 +24,12 @@ impl Slots {
         Slots {
             values,
             slices: vec![RowRef::default(); slices],
-            _literals: literals,
+            literals,
         }
+    }
+
+    pub fn literals(&self) -> &[Datum<'_>] {
+        &self.values[..self.literals.len()]
     }
 
     /// All slots and slices, for one row.

@@ -21,6 +21,7 @@ fn assert_agrees(expressions: Vec<ScalarExpr>, filter: Option<ScalarExpr>, value
         expressions,
         ..Mfp::identity(2)
     };
+    assert_blocks_agree(&mfp, values);
     let mut compiled = RowMfp::new(&mfp, &[1, 1]);
     for x in values {
         for y in values {
@@ -42,6 +43,56 @@ fn assert_agrees(expressions: Vec<ScalarExpr>, filter: Option<ScalarExpr>, value
     }
 }
 
+/// Each block has a pair of values with NULLs and now and then another value, so that most have vectors.
+fn assert_blocks_agree(mfp: &Mfp, values: &[Datum<'_>]) {
+    let (mut compiled, mut random) = (RowMfp::new(mfp, &[2]), Random(3));
+    if !compiled.suits_blocks() {
+        return;
+    }
+    for pair in values.iter().flat_map(|x| values.iter().map(|y| [*x, *y])) {
+        let mut rows = [pair; repr::BLOCK_ROWS];
+        let other = (random.below(3) == 0).then(|| values[random.below(values.len())]);
+        for value in [Datum::Null; 2].into_iter().chain(other) {
+            rows[random.below(repr::BLOCK_ROWS)][random.below(2)] = value;
+        }
+        let (mut block, mut found) = (Block::new(0), vec![None; rows.len()]);
+        for row in rows {
+            block.push(Row::pack(row).as_ref(), WideDiff::ONE);
+        }
+        let left_out = compiled.view_block(&block, |view| {
+            view.for_each(view.arity(), |index, row| {
+                let mut packer = repr::RowPacker::new();
+                row.pack(0..row.arity(), &mut packer);
+                found[index] = Some(packer.finish_row());
+            })
+        });
+        assert!(rows_in(left_out).all(|index| found[index].is_none()));
+        for index in rows_in(!left_out) {
+            let expected = mfp.eval_temporal(&EvalCtx::default(), &rows[index]);
+            let expected = expected.map(|found| found.map(|(row, _)| row));
+            assert_eq!(
+                Ok(found[index].take()),
+                expected,
+                "{mfp:?} of {:?}",
+                rows[index]
+            );
+        }
+    }
+}
+
+#[test]
+fn a_block_leaves_out_only_the_rows_that_fail() {
+    let (x, ty) = (ScalarExpr::Column(0), &SqlType::Int32);
+    let quotient = call("int4div", vec![literal(Datum::Int32(1), ty), x], ty);
+    let mut compiled = RowMfp::new(&Mfp::identity(1).map([quotient]), &[1]);
+    assert!(compiled.suits_blocks());
+    let mut block = Block::new(0);
+    for divisor in (-5..).take(repr::BLOCK_ROWS) {
+        block.push(Row::pack([Datum::Int32(divisor)]).as_ref(), WideDiff::ONE);
+    }
+    assert_eq!(compiled.view_block(&block, |_| {}), 1 << 5);
+}
+
 fn assert_arithmetic_agrees(prefix: &str, names: &[&str], ty: &SqlType, values: &[Datum<'_>]) {
     let values = [values, &[Datum::Null]].concat();
     let [x, y] = [0, 1].map(ScalarExpr::Column);
@@ -61,6 +112,7 @@ fn assert_arithmetic_agrees(prefix: &str, names: &[&str], ty: &SqlType, values: 
             None,
             &values,
         );
+        assert_agrees(vec![choice(&less, &x)], None, &values);
     }
 }
 

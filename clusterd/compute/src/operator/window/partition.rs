@@ -4,7 +4,7 @@ use super::Phase;
 use super::order::{Ordered, compare_rows, compare_with};
 use crate::data::packed::{Entry, List, difference};
 use crate::data::types::*;
-use crate::operator::ok_err::Changes;
+use crate::operator::outputs::Changes;
 use crate::operator::sorted_rows::{Position, SortedRows};
 use crate::pace;
 use plan::window::{PARTITION_ROWS_MAX, Prefix};
@@ -210,6 +210,6 @@ pub(super) fn emit_values(
         packer.clear();
         packer.extend_row(entry.row);
         packer.extend_row(values);
-        out.oks.push((packer.finish_row(), time, diff));
+        out.oks.push_row(packer.as_row_ref(), time, diff);
     }
 }

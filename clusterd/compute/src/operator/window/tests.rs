@@ -119,8 +119,12 @@ impl Driver {
                 (self.windows).emit_part(&Row::empty(), &mut self.state, 0, &mut out, &mut steps);
             taken += piece - steps;
             assert!(piece < 100 || out.oks.len() <= 3 * piece, "not paced");
-            for (row, _, diff) in out.oks {
-                add(&mut self.output, row, diff.count().unwrap());
+            for update in out.oks.iter() {
+                add(
+                    &mut self.output,
+                    update.value.to_row(),
+                    update.diff.count().unwrap(),
+                );
             }
         }
         taken

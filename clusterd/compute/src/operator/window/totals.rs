@@ -14,7 +14,7 @@ use super::extent::is_whole;
 use super::partition::{Partition, emit_values, position_of};
 use crate::data::packed::Entry;
 use crate::data::types::*;
-use crate::operator::ok_err::Changes;
+use crate::operator::outputs::Changes;
 use plan::agg::AggregateFunc;
 use plan::lir::WindowPlan;
 use plan::window::{Bound, Exclude, FrameUnits, Operand};

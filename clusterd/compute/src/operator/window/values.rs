@@ -5,7 +5,7 @@ use super::partition::{Span, emit_values, is_beyond, start_of};
 use super::slice::Slice;
 use crate::data::packed::Entry;
 use crate::data::types::*;
-use crate::operator::ok_err::Changes;
+use crate::operator::outputs::Changes;
 use crate::operator::sorted_rows::SortedRows;
 use plan::guarded;
 use plan::window::{Evaluation, Spec};

@@ -22,7 +22,7 @@ use super::operator::{Change, ERRORS, Logic, Output, PIECE, ROWS, Round, Time};
 use super::rows::KeyBy;
 use crate::data::types::WideDiff;
 use crate::operator::groups::GroupLogic;
-use crate::operator::ok_err::Changes;
+use crate::operator::outputs::Changes;
 use crate::trace::footprint::Footprint;
 use plan::lir::{ReducePlan, TopKPlan, WindowPlan};
 use plan::{Mfp, ScalarExpr};
@@ -198,8 +198,8 @@ impl Groups {
         let is_done = self.computation.finish(key, &mut made, &mut steps);
         out.effort += PIECE.saturating_sub(steps).max(1);
         for (port, updates) in [(ROWS, made.oks), (ERRORS, made.errs)] {
-            for (row, _, diff) in updates {
-                self.differences[port].add(round, row, diff);
+            for update in updates.iter() {
+                self.differences[port].add(round, update.value.to_row(), update.diff);
             }
         }
         if is_done {

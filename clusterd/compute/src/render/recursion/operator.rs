@@ -9,7 +9,7 @@ use crate::data::chunked_vec::{ChunkedVec, Items};
 use crate::data::error_row;
 use crate::data::shape::key_hash;
 use crate::data::types::{T, WideDiff};
-use crate::operator::ok_err::CONTAINER_LEN;
+use crate::data::updates::MESSAGE_UPDATES;
 use crate::operator::pieces::BYTES_PER_ROW;
 use crate::pace::{self, SchedulerHandle};
 use crate::trace::footprint::Footprint;
@@ -294,7 +294,7 @@ pub fn build<'i>(
                 while has_more && out.has_time() {
                     has_more = queue.advance(&mut *logic, frontier, &mut out);
                 }
-                out.send(CONTAINER_LEN, &mut pushers, &held);
+                out.send(MESSAGE_UPDATES, &mut pushers, &held);
             }
             out.send(1, &mut pushers, &held);
             let notification = out.notifications.first().copied();

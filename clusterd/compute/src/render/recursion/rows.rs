@@ -1,8 +1,9 @@
 //! The operators of a loop that work on each row by itself.
 
 use super::operator::{Change, ERRORS, Logic, Output, ROWS, Round};
+use crate::data::types::Updates;
 use crate::operator::flat_map::{Calls, Work};
-use crate::operator::ok_err::OkErr;
+use crate::operator::outputs::Changes;
 use crate::operator::reduce::compose;
 use crate::operator::row_mfp::RowMfp;
 use plan::{Mfp, ScalarExpr, TableFunc};
@@ -105,18 +106,23 @@ impl FlatMap {
 impl Logic for FlatMap {
     fn accept(&mut self, _: usize, change: Change, _: &mut Output) {
         let (time, round) = change.time;
-        self.current = Some((Work::new(vec![(change.row, time, change.diff)]), round));
+        let mut updates = Updates::default();
+        updates.push_row(change.row.as_ref(), time, change.diff);
+        self.current = Some((Work::new(updates), round));
     }
 
     fn resume(&mut self, out: &mut Output) -> bool {
         let Some((work, round)) = &mut self.current else {
             return false;
         };
-        let mut made = OkErr::default();
+        let mut made = Changes::default();
         let cost = self.calls.resume_work(work, &mut made);
         for (port, updates) in [(ROWS, made.oks), (ERRORS, made.errs)] {
-            for (row, time, diff) in updates {
-                out.push(port, Change::new(row, (time, *round), diff));
+            for update in updates.iter() {
+                out.push(
+                    port,
+                    Change::new(update.value.to_row(), (update.time, *round), update.diff),
+                );
             }
         }
         match cost {

@@ -1,290 +1,197 @@
 //! Sorts a limited number of updates into a batch.
 //!
-//! Each key is encoded (see `key`), and followed by the bytes of its value. Such strings are in the same
-//! order as pairs of key and value, if all keys have the same number of columns, and no value is a prefix
-//! of another: the encoding of a datum marks its end, so rows of equal length qualify. It must not be used
-//! for other rows, because NULL is a zero byte and cannot be told from padding.
-//!
-//! The strings are sorted like numbers, most significant digit first, where a digit is 14 bytes:
-//! each update becomes one integer, of its digit and its index, and only updates with equal digits
-//! are sorted again by the next one. So no comparison follows a pointer, and the time is bounded by
-//! the bytes in the buffer however similar the rows are.
+//! The buffer keeps the messages as they have arrived, so a row is copied only into the batch. Neighbouring
+//! updates often have the same key. Each such *stretch* has its key encoded once (see `key`). The stretches are
+//! sorted by key, and then the values of each key (see `sort`).
 
+use super::sort::StringOrder;
 use super::{Extent, Parts, PendingColumns, SortedBatch};
 use crate::data::key::{Key, KeyRef};
 use crate::data::rows::Item;
-use crate::data::types::{T, WideDiff};
+use crate::data::types::{T, Update, Updates, WideDiff};
 use differential_dataflow::trace::Description;
 use differential_dataflow::trace::implementations::BatchContainer;
-use repr::short_bytes::append;
-use repr::{RowPacker, RowRef};
-use smallvec::{SmallVec, smallvec};
+use repr::RowRef;
+use smallvec::SmallVec;
 
-const DIGIT_BYTES: usize = 14;
-const INDEX_BITS: u32 = u16::BITS;
-/// A buffer is full with this many updates or bytes: few enough to sort in one step.
+/// A buffer is full with this many updates or bytes: few enough to sort and to copy in one step.
 const UPDATES_MAX: usize = 1 << 15;
-const BYTES_MAX: usize = 1 << 19;
-/// Shorter keys are quicker to encode again, and longer ones seldom repeat.
-const REPEATED_KEY_BYTES: std::ops::Range<usize> = 10..33;
-const _: () = assert!(UPDATES_MAX <= 1 << INDEX_BITS, "indexes fit their bits");
+const BYTES_MAX: usize = 4 << 20;
 
-/// The bits of a digit, by the number of its bytes. Shifts of 128 bits by a variable are slow.
-const DIGIT_MASKS: [u128; DIGIT_BYTES + 1] = {
-    let (mut masks, mut bytes) = ([0; DIGIT_BYTES + 1], 0);
-    while bytes <= DIGIT_BYTES {
-        masks[bytes] = !(u128::MAX >> (8 * bytes));
-        bytes += 1;
-    }
-    masks
-};
-
-/// Updates in the order of their arrival.
+/// Updates in no order.
 #[derive(Default)]
 pub struct UpdateBuffer {
-    /// Keys and values.
-    bytes: Vec<u8>,
-    entries: Vec<Entry>,
-    /// Times and differences; most updates share theirs with many others.
-    changes: Vec<(T, WideDiff)>,
-    key_bytes: usize,
-    /// The columns of the last key, if they are short. Neighbouring updates often have the same.
-    last_key: RowPacker,
+    messages: SmallVec<[Updates; 1]>,
+    len: usize,
+    heap_bytes: usize,
 }
 
-/// An update, as offsets in the bytes and an index in the changes.
-struct Entry {
-    start: u32,
-    key_end: u32,
-    end: u32,
-    change: u32,
+/// The updates of a buffer by column, without those whose difference is zero.
+struct Columns<'a> {
+    /// The encoded keys of all stretches.
+    keys: Vec<u8>,
+    /// For each stretch, and for the end: the offset of its key, and the index of its first update.
+    stretches: Vec<(usize, usize)>,
+    values: Vec<&'a [u8]>,
+    value_bytes: usize,
+    /// Times and differences. The last one stands for all further updates, too.
+    changes: SmallVec<[(T, WideDiff); 2]>,
 }
 
 impl UpdateBuffer {
-    /// # Panics
-    /// If the buffer is full.
-    #[inline]
-    pub fn push(&mut self, key: RowRef<'_>, val: RowRef<'_>, time: T, diff: WideDiff) {
-        assert!(!self.is_full(), "a full buffer is sorted first");
-        debug_assert!(self.entries.first().is_none_or(|first| {
-            let first = self.rows(first).1;
-            let (first, val) = (first.as_bytes(), val.as_bytes());
-            first == val || !first.starts_with(val) && !val.starts_with(first)
-        }));
-        if diff == WideDiff::ZERO {
-            return;
-        }
-        let start = self.bytes.len();
-        self.push_key(key);
-        let key_bytes = self.bytes.len() - start;
-        append(&mut self.bytes, val.as_bytes());
-        self.key_bytes += key_bytes;
-        // Deletions and insertions alternate.
-        let count = self.changes.len();
-        let change = (count.saturating_sub(2)..count).find(|i| self.changes[*i] == (time, diff));
-        let change = change.unwrap_or_else(|| {
-            self.changes.push((time, diff));
-            count
-        });
-        self.entries.push(Entry {
-            start: start as u32,
-            key_end: (start + key_bytes) as u32,
-            end: u32::try_from(self.bytes.len()).expect("a row is far smaller than 4 GiB"),
-            change: change as u32,
-        });
+    pub fn append(&mut self, updates: Updates) {
+        self.len += updates.len();
+        self.heap_bytes += updates.heap_bytes();
+        self.messages.push(updates);
     }
 
-    #[inline]
-    fn push_key(&mut self, key: RowRef<'_>) {
-        let is_kept = REPEATED_KEY_BYTES.contains(&key.byte_len());
-        if let Some(last) = self
-            .entries
-            .last()
-            .filter(|_| is_kept && key == self.last_key.as_row_ref())
-        {
-            return self
-                .bytes
-                .extend_from_within(last.start as usize..last.key_end as usize);
+    pub fn push(&mut self, update: Update<'_>) {
+        if self.messages.last().is_none_or(Updates::is_full) {
+            self.messages.push(Updates::default());
         }
-        KeyRef::encode(key, &mut self.bytes);
-        self.last_key.clear();
-        if is_kept {
-            self.last_key.extend_row(key);
-        }
+        let last = self.messages.last_mut().expect("there is a message");
+        self.heap_bytes -= last.heap_bytes();
+        last.push(update);
+        self.heap_bytes += last.heap_bytes();
+        self.len += 1;
     }
 
-    /// An empty buffer with room for as many updates as this one has.
-    pub fn successor(&self) -> UpdateBuffer {
-        let with_spare = |count: usize| count + count / 8;
-        UpdateBuffer {
-            bytes: Vec::with_capacity(with_spare(self.bytes.len().min(BYTES_MAX))),
-            entries: Vec::with_capacity(with_spare(self.entries.len())),
-            ..UpdateBuffer::default()
-        }
+    /// Removes one message.
+    pub fn pop(&mut self) -> Option<Updates> {
+        let updates = self.messages.pop()?;
+        self.len -= updates.len();
+        self.heap_bytes -= updates.heap_bytes();
+        Some(updates)
     }
 
-    #[inline]
     pub fn is_full(&self) -> bool {
-        self.entries.len() >= UPDATES_MAX || self.bytes.len() >= BYTES_MAX
+        self.len >= UPDATES_MAX || self.heap_bytes >= BYTES_MAX
     }
 
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.len == 0
     }
 
     pub fn heap_bytes(&self) -> usize {
-        self.bytes.len() + size_of_val(&self.entries[..]) + size_of_val(&self.changes[..])
+        self.heap_bytes
     }
 
     /// The consolidated updates.
     pub fn into_batch(self, description: Description<T>) -> SortedBatch {
-        let count = self.entries.len();
-        let extent = Extent {
-            keys: count,
-            key_bytes: self.key_bytes,
-            vals: count,
-            val_bytes: self.bytes.len() - self.key_bytes,
-            updates: if self.changes.len() == 1 { 1 } else { count },
-        };
-        let mut parts = Parts::default();
-        let mut wanted = PendingColumns { extent, next: 0 };
-        while wanted.get(&mut parts) {}
-        let order = self.sorted();
-        let mut stash = vec![];
-        let mut vals_before = 0;
-        for (at, item) in order.iter().enumerate() {
-            let entry = self.entry(*item);
-            let (key, val) = self.rows(entry);
-            let (time, diff) = self.changes[entry.change as usize];
-            let (same_key, same_val) = match order.get(at + 1) {
-                Some(next) => self.shared(*item, *next),
-                None => (false, false),
-            };
-            if same_val {
-                stash.push((time, diff));
+        let columns = self.columns();
+        let keys = Vec::from_iter(
+            columns
+                .stretches
+                .array_windows()
+                .map(|[(start, _), (end, _)]| &columns.keys[*start..*end]),
+        );
+        let (mut parts, mut stash) = (columns.new_parts(), vec![]);
+        let (mut by_key, mut by_value) = (StringOrder::new(keys.len()), StringOrder::new(self.len));
+        by_key.extend(0..keys.len());
+        for place in by_key.sort(&keys) {
+            let (stretch, key_repeats) = by_key.at(place, &keys);
+            by_value.extend(columns.stretches[stretch].1..columns.stretches[stretch + 1].1);
+            if key_repeats {
                 continue;
             }
-            if stash.is_empty() {
-                parts.updates.push_single(time, diff);
-                parts.vals.push_ref(val);
-            } else {
-                stash.push((time, diff));
-                if parts.updates.push(&mut stash) {
-                    parts.vals.push_ref(val);
+            let mut has_values = false;
+            for place in by_value.sort(&columns.values) {
+                let (index, repeats) = by_value.at(place, &columns.values);
+                let (time, diff) = columns.changes[index.min(columns.changes.len() - 1)];
+                if repeats || !stash.is_empty() {
+                    match stash.last_mut() {
+                        Some((last, sum)) if *last == time && *sum != -diff => *sum += diff,
+                        Some(_) | None => stash.push((time, diff)),
+                    }
+                    if repeats || !parts.updates.push(&mut stash) {
+                        continue;
+                    }
+                } else {
+                    parts.updates.push_single(time, diff);
                 }
+                // SAFETY: `columns` took these bytes from a row.
+                parts
+                    .vals
+                    .push_ref(unsafe { RowRef::from_bytes_unchecked(columns.values[index]) });
+                has_values = true;
             }
-            if !same_key && parts.vals.len() > vals_before {
-                vals_before = parts.vals.len();
-                parts.keys.push_ref(key);
-                parts.val_ends.push(vals_before);
+            by_value.clear();
+            if has_values {
+                // SAFETY: `columns` encoded a key there.
+                parts
+                    .keys
+                    .push_ref(unsafe { Key::from_item_bytes(keys[stretch]) });
+                parts.val_ends.push(parts.vals.len());
             }
         }
         parts.trim();
         SortedBatch::new(parts, description)
     }
 
-    /// One item per update, in order: its first digit and its index.
-    fn sorted(&self) -> Vec<u128> {
-        let item = |(entry, index)| self.digit(entry, 0) | index;
-        let mut items: Vec<u128> = self.entries.iter().zip(0..).map(item).collect();
-        items.sort_unstable();
-        for tied in items.chunk_by_mut(same_digit) {
-            if self.is_undecided(tied, DIGIT_BYTES) {
-                let first_digit = tied[0] >> INDEX_BITS << INDEX_BITS;
-                self.break_ties(tied);
-                for item in tied {
-                    *item = first_digit | u128::from(*item as u16);
+    #[inline(never)]
+    fn columns(&self) -> Columns<'_> {
+        let (mut keys, mut stretches, mut values) = (
+            Vec::with_capacity(16 * self.len),
+            Vec::with_capacity(self.len + 1),
+            Vec::with_capacity(self.len),
+        );
+        let (mut changes, mut value_bytes) = (SmallVec::new(), 0);
+        let (mut last_key, mut last_change) = (None, (0, WideDiff::ZERO));
+        for message in &self.messages {
+            for Update {
+                key,
+                value,
+                time,
+                diff,
+            } in message.iter()
+            {
+                if diff == WideDiff::ZERO {
+                    continue;
                 }
+                if !matches!(last_key.replace(key), Some(last) if last == key) {
+                    stretches.push((keys.len(), values.len()));
+                    KeyRef::encode(key, &mut keys);
+                }
+                if last_change != (time, diff) {
+                    while changes.len() < values.len() {
+                        changes.push(last_change);
+                    }
+                    last_change = (time, diff);
+                    changes.push(last_change);
+                }
+                values.push(value.as_bytes());
+                value_bytes += value.byte_len();
             }
         }
-        items
-    }
-
-    /// Sorts items whose first digits are equal by the others.
-    fn break_ties(&self, items: &mut [u128]) {
-        let mut unsorted: SmallVec<[_; 8]> = smallvec![(items, DIGIT_BYTES)];
-        while let Some((items, offset)) = unsorted.pop() {
-            for item in items.iter_mut() {
-                *item = self.digit(self.entry(*item), offset) | u128::from(*item as u16);
-            }
-            items.sort_unstable();
-            let offset = offset + DIGIT_BYTES;
-            let tied = items.chunk_by_mut(same_digit);
-            let tied = tied.filter(|tied| self.is_undecided(tied, offset));
-            unsorted.extend(tied.map(|tied| (tied, offset)));
+        stretches.push((keys.len(), values.len()));
+        Columns {
+            keys,
+            stretches,
+            values,
+            value_bytes,
+            changes,
         }
-    }
-
-    /// Whether items that are equal before this offset may differ. If one ends there, all do: none
-    /// is a prefix of another.
-    #[inline]
-    fn is_undecided(&self, tied: &[u128], offset: usize) -> bool {
-        tied.len() > 1 && self.string(self.entry(tied[0])).len() > offset
-    }
-
-    /// The update whose index is in the low bits of the item.
-    #[inline]
-    fn entry(&self, item: u128) -> &Entry {
-        &self.entries[usize::from(item as u16)]
-    }
-
-    #[inline]
-    fn string(&self, entry: &Entry) -> &[u8] {
-        &self.bytes[entry.start as usize..entry.end as usize]
-    }
-
-    #[inline]
-    fn rows(&self, entry: &Entry) -> (KeyRef<'_>, RowRef<'_>) {
-        let (key, val) = (self.string(entry)).split_at((entry.key_end - entry.start) as usize);
-        // SAFETY: `push` wrote a key and a row there.
-        unsafe { (Key::from_item_bytes(key), RowRef::from_bytes_unchecked(val)) }
-    }
-
-    /// The digit at this offset of the update's string, padded with zeros, in the high bits.
-    #[inline(always)]
-    fn digit(&self, entry: &Entry, offset: usize) -> u128 {
-        let start = entry.start as usize + offset;
-        let len = (entry.end as usize - start).min(DIGIT_BYTES);
-        let word = match self.bytes[start..].first_chunk() {
-            Some(word) => *word,
-            None => {
-                let mut word = [0; 16];
-                word[..len].copy_from_slice(&self.bytes[start..start + len]);
-                word
-            }
-        };
-        u128::from_be_bytes(word) & DIGIT_MASKS[len]
-    }
-
-    /// Whether two updates have the same key, and whether also the same value.
-    #[inline]
-    fn shared(&self, item: u128, next: u128) -> (bool, bool) {
-        let first_difference = (item ^ next).leading_zeros() as usize / 8;
-        let a = self.entry(item);
-        if first_difference < DIGIT_BYTES {
-            return ((a.key_end - a.start) as usize <= first_difference, false);
-        }
-        let b = self.entry(next);
-        let (key_bytes, bytes) = ((a.key_end - a.start) as usize, (a.end - a.start) as usize);
-        let mut offset = DIGIT_BYTES;
-        // No string is a prefix of another, so `b` does not end before they differ.
-        while offset < bytes {
-            let differences = self.digit(a, offset) ^ self.digit(b, offset);
-            if differences != 0 {
-                return (
-                    key_bytes <= offset + differences.leading_zeros() as usize / 8,
-                    false,
-                );
-            }
-            offset += DIGIT_BYTES;
-        }
-        (true, true)
     }
 }
 
-#[inline]
-fn same_digit(a: &u128, b: &u128) -> bool {
-    a >> INDEX_BITS == b >> INDEX_BITS
+impl Columns<'_> {
+    /// With room for all updates.
+    fn new_parts(&self) -> Parts {
+        let extent = Extent {
+            keys: self.stretches.len() - 1,
+            key_bytes: self.keys.len(),
+            vals: self.values.len(),
+            val_bytes: self.value_bytes,
+            updates: if self.changes.len() > 1 {
+                self.values.len()
+            } else {
+                1
+            },
+        };
+        let (mut parts, mut wanted) = (Parts::default(), PendingColumns { extent, next: 0 });
+        while wanted.get(&mut parts) {}
+        parts
+    }
 }
 
 /// A batch of updates that fit one buffer.
@@ -296,7 +203,7 @@ pub fn batch_of(
 ) -> super::RowBatch {
     let mut buffer = UpdateBuffer::default();
     for ((key, val), time, diff) in updates {
-        buffer.push(key.as_ref(), val.as_ref(), *time, *diff);
+        buffer.push(Update::new(key, val.as_ref(), *time, *diff));
     }
     let [lower, upper, since] = [lower, upper, 0].map(timely::progress::Antichain::from_elem);
     super::RowBatch::new(buffer.into_batch(Description::new(lower, upper, since)))

@@ -154,11 +154,29 @@ impl SortedMerger {
         heads: &mut Heads<'a>,
         fuel: &mut usize,
     ) -> bool {
+        let (mut last_input, mut streak) = (usize::MAX, 0);
         while let Some((value, input)) = heads.first() {
             if *fuel == 0 && self.stash.is_empty() {
                 return false;
             }
             let (batch, at) = (inputs[input], self.positions[input]);
+            (last_input, streak) = (input, usize::from(input == last_input) * (streak + 1));
+            if streak == BULK_VALUES_MIN && self.combiner.is_none() && self.stash.is_empty() {
+                // An input that keeps having the least value probably has many more.
+                let last = batch.first_value(at.key + 1);
+                let run = at.val..heads.run_end(&batch.vals, at.val..last.min(at.val + *fuel));
+                if !run.is_empty()
+                    && self
+                        .parts
+                        .updates
+                        .extend_singles(&batch.updates, run.clone(), self.since)
+                {
+                    self.parts.vals.extend_from(&batch.vals, run.clone());
+                    (self.positions[input].val, *fuel) = (run.end, *fuel - run.len());
+                    heads.replace_first(&batch.vals, run.end..last);
+                    continue;
+                }
+            }
             self.positions[input].val += 1;
             heads.replace_first(&batch.vals, at.val + 1..batch.first_value(at.key + 1));
             let repeats = heads

@@ -57,6 +57,11 @@ impl SortedBatch {
         count
     }
 
+    /// The greatest time of an update.
+    pub fn latest_time(&self) -> T {
+        self.updates.times.iter().copied().fold(0, T::max)
+    }
+
     /// The number of updates with a negative difference.
     pub fn retractions(&self) -> usize {
         self.updates.retractions

@@ -70,7 +70,7 @@ impl RunMerger {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::data::types::WideDiff;
+    use crate::data::types::{Update, WideDiff};
     use crate::trace::batch::buffer::UpdateBuffer;
     use differential_dataflow::trace::implementations::BatchContainer;
     use repr::{Datum, Row};
@@ -90,7 +90,7 @@ mod tests {
         let run = |first| {
             let mut buffer = UpdateBuffer::default();
             for n in (first..ROWS).step_by(160) {
-                buffer.push(row(n / 50).as_ref(), row(n).as_ref(), 0, WideDiff::ONE);
+                buffer.push(Update::new(&row(n / 50), row(n).as_ref(), 0, WideDiff::ONE));
             }
             buffer.into_batch(all_times())
         };

@@ -1,6 +1,6 @@
 //! Updates in sorted runs, in memory and on disk, until they become one batch.
 
-use crate::data::types::{KeyedUpdate, T};
+use crate::data::types::{T, Update, Updates};
 use crate::pace::{Slice, Stall};
 use crate::trace::batch::{NewCombiner, RunMerger, SortedBatch, UpdateBuffer, span};
 use crate::trace::budget::Usage;
@@ -33,13 +33,19 @@ pub(super) struct Runs {
 }
 
 impl Runs {
-    #[inline]
-    pub fn push(&mut self, ((key, value), time, diff): &KeyedUpdate) {
-        self.recent.push(key.as_ref(), value.as_ref(), *time, *diff);
+    pub fn push(&mut self, update: Update<'_>) {
+        self.recent.push(update);
+        self.end_full_run();
+    }
+
+    pub fn push_message(&mut self, updates: Updates) {
+        self.recent.append(updates);
+        self.end_full_run();
+    }
+
+    fn end_full_run(&mut self) {
         if self.recent.is_full() {
-            let next = self.recent.successor();
             self.end_run();
-            self.recent = next;
         }
     }
 
@@ -222,7 +228,7 @@ mod tests {
     fn updates_that_cancel_leave_no_run() {
         let mut runs = Runs::default();
         for diff in [WideDiff::ONE, -WideDiff::ONE] {
-            runs.push(&((Row::empty(), Row::empty()), 0, diff));
+            runs.push(Update::new(&Row::empty(), Default::default(), 0, diff));
         }
         runs.end_run();
         assert!(runs.in_memory.is_empty());

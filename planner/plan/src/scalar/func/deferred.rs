@@ -48,6 +48,11 @@ fn unless_failed<'a>(_: &EvalCtx, _: &SqlType, a: &[Datum<'a>], _: &'a RowArena)
     let Datum::Bytes(bytes) = a[0] else {
         return Ok(a[1]);
     };
+    Err(decode_error(bytes))
+}
+
+/// The error that a result of `error_of` stands for.
+pub fn decode_error(bytes: &[u8]) -> SqlError {
     let decoded = codec::decode(VERSION..=VERSION, bytes.len(), bytes);
-    Err(decoded.unwrap_or_else(|error| SqlError::internal(error.to_string())))
+    decoded.unwrap_or_else(|error| SqlError::internal(error.to_string()))
 }

@@ -1,8 +1,7 @@
 //! The rules applied to every new row of a table, whichever statement writes it.
 
 use super::key::for_indexed_rows;
-use super::predicate_of;
-use super::{boolean, generation};
+use super::{boolean, generation, predicate_of};
 use crate::hir::HirScalar;
 use crate::lower::lower_scalar;
 use crate::names::item_desc;
@@ -263,6 +262,7 @@ impl RowRules {
     ///
     /// # Errors
     /// Those of the expressions.
+    #[inline]
     pub fn complete(&self, row: Row, ctx: &EvalCtx) -> Result<Row, SqlError> {
         if self.generated.is_empty() {
             return Ok(row);
@@ -283,6 +283,7 @@ impl RowRules {
     ///
     /// # Errors
     /// Those of the conditions.
+    #[inline]
     pub fn broken(&self, row: &Row, ctx: &EvalCtx) -> Result<Option<RuleViolation<'_>>, SqlError> {
         let domain = self.domains.iter();
         let domain = domain.map(|(rule, condition)| (RuleViolation::Domain(rule), condition));
@@ -291,8 +292,8 @@ impl RowRules {
         }
         let (mut values, mut next) = (row.iter(), 0);
         for &column in &self.not_null {
-            let value = values.nth(column - next);
-            if value.is_some_and(|value| value.is_null()) {
+            values.skip_n(column - next);
+            if values.take_packed(1).starts_with_null() {
                 return Ok(Some(RuleViolation::NotNull(column)));
             }
             next = column + 1;
@@ -317,6 +318,7 @@ pub(crate) fn predicate_of_hidden<'c>(
 }
 
 /// The first of these conditions that is FALSE. NULL does not violate one.
+#[inline]
 fn first_violated<'r>(
     mut conditions: impl ExactSizeIterator<Item = (RuleViolation<'r>, &'r ScalarExpr)>,
     row: &Row,

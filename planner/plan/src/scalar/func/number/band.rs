@@ -45,7 +45,26 @@ fn infinity(is_negative: bool) -> Numeric {
     }
 }
 
+/// The quotient in the usual case, in which all three fit 64 bits at the scale of the position.
+fn small_quotient(position: Numeric, offset: Numeric, width: Numeric) -> Option<i64> {
+    let scaled = |number: Numeric| {
+        let digits = position.scale().checked_sub(number.scale())?;
+        number
+            .small_mantissa()?
+            .checked_mul(10i64.checked_pow(digits.into())?)
+    };
+    position
+        .small_mantissa()?
+        .checked_add(scaled(offset)?)?
+        .checked_div(scaled(width)?)
+}
+
 fn bucket(position: Datum<'_>, offset: Numeric, width: Numeric) -> i64 {
+    if let Datum::Numeric(position) = position
+        && let Some(number) = small_quotient(position, offset, width)
+    {
+        return number.clamp(-BUCKETS_MAX, BUCKETS_MAX);
+    }
     let compact = position
         .compact_numeric()
         .and_then(|x| x.checked_add(offset));

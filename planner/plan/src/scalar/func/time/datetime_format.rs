@@ -1,7 +1,9 @@
 //! Templates of dates and times, as `to_char` and `to_date` read them: `YYYY-MM-DD HH24:MI:SS`.
 
-use repr::{SqlError, SqlState};
+use repr::time::{USECS_PER_DAY, USECS_PER_HOUR, USECS_PER_MINUTE, USECS_PER_SEC};
+use repr::{PgTimestamp, RowArena, SqlError, SqlState};
 use std::cell::RefCell;
+use std::ops::Range;
 use std::rc::Rc;
 
 /// How the letters of a name or mark are written.
@@ -75,6 +77,53 @@ pub(super) struct Template {
     pub items: Vec<Item>,
     /// `FX`: from this item on, input has to match exactly.
     pub exact_from: Option<usize>,
+    /// The last result of `to_char`, and the local times that have it, too.
+    last_text: RefCell<(Range<i64>, String)>,
+}
+
+impl Template {
+    /// The text for a local time, which `write` computes unless it is known. Neighbouring rows mostly
+    /// fall into the same day or minute.
+    #[inline]
+    pub fn text_of<'a>(
+        &self,
+        local: PgTimestamp,
+        arena: &'a RowArena,
+        write: impl FnOnce() -> Result<String, SqlError>,
+    ) -> Result<&'a str, SqlError> {
+        let (times, text) = &mut *self.last_text.borrow_mut();
+        if !times.contains(&local.0) {
+            let written = write()?;
+            let Some(unit) = self.items.iter().map(Item::unit_micros).min().flatten() else {
+                return Ok(arena.push_string(written));
+            };
+            let start = local.0 - local.0.rem_euclid(unit);
+            (*times, *text) = (start..start.saturating_add(unit), written);
+        }
+        Ok(arena.push_str(text))
+    }
+}
+
+impl Item {
+    /// The item's text is constant within such a unit of local time. `None` for fractions and time zones.
+    fn unit_micros(&self) -> Option<i64> {
+        use Field::*;
+        let Item::Field { field, .. } = self else {
+            return Some(USECS_PER_DAY);
+        };
+        match field {
+            Era(..) | Century | DayName(_) | DayAbbreviation(_) | DayOfYear | Day | DayOfWeek
+            | IsoDayOfYear | IsoDayOfWeek | IsoWeek | IsoYear(_) | Julian | Month
+            | MonthName(_) | MonthAbbreviation(_) | Quarter | RomanMonth(_) | WeekOfYear
+            | WeekOfMonth | Year(_) | YearWithComma => Some(USECS_PER_DAY),
+            Meridiem(..) | Hour24 | Hour12 => Some(USECS_PER_HOUR),
+            Minute => Some(USECS_PER_MINUTE),
+            SecondOfDay(_) | Second => Some(USECS_PER_SEC),
+            Fraction(_) | Millisecond | Microsecond | Offset | ZoneHour | ZoneMinute | Zone(_) => {
+                None
+            }
+        }
+    }
 }
 
 /// The upper-case keywords; where one is a prefix of another, the longer comes first.

@@ -167,7 +167,12 @@ fn bin(a: &[Datum<'_>], source: PgTimestamp, origin: PgTimestamp) -> Result<PgTi
         ));
     }
     let since = i128::from(source.0) - i128::from(origin.0);
-    let start = i128::from(origin.0) + since.div_euclid(stride) * stride;
+    // A division of 128 bits takes several times as long.
+    let excess = match (i64::try_from(since), i64::try_from(stride)) {
+        (Ok(since), Ok(stride)) => since.rem_euclid(stride).into(),
+        _ => since.rem_euclid(stride),
+    };
+    let start = i128::from(source.0) - excess;
     let start = i64::try_from(start).map_err(|_| TimeError::TimestampOutOfRange)?;
     Ok(PgTimestamp::from_micros(start)?)
 }

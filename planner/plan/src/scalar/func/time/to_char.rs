@@ -13,18 +13,19 @@ pub(crate) static TABLE: &[FuncDef] = &[
         if !t.is_finite() {
             return Ok(Datum::Null);
         }
-        format(Parts::of_timestamp(t), a[1].unwrap_str(), arena)
+        format(a[1].unwrap_str(), |template| {
+            template.text_of(t, arena, || Parts::of_timestamp(t).write(template))
+        })
     })
     .nullable(),
     FuncDef::fallible("timestamptz_to_char", timestamptz_to_char)
         .nullable()
         .by_session(),
     FuncDef::fallible("interval_to_char", |_, _, a, arena| {
-        format(
-            Parts::of_interval(a[0].unwrap_interval()),
-            a[1].unwrap_str(),
-            arena,
-        )
+        let parts = Parts::of_interval(a[0].unwrap_interval());
+        format(a[1].unwrap_str(), |template| {
+            Ok(arena.push_string(parts.write(template)?))
+        })
     })
     .nullable(),
 ];
@@ -39,24 +40,32 @@ fn timestamptz_to_char<'a>(
     if !t.is_finite() {
         return Ok(Datum::Null);
     }
-    let mut parts = Parts::of_timestamp(ctx.zone().to_local(t));
-    let offset_secs = ctx.zone().offset_at_utc(t);
-    let abbreviation = ctx
-        .zone()
-        .abbreviation_at_utc(t)
-        .unwrap_or_else(|| offset_text(offset_secs));
-    parts.zone = Some((offset_secs, abbreviation));
-    format(parts, a[1].unwrap_str(), arena)
+    let local = ctx.zone().to_local(t);
+    let write = |template: &Template| {
+        let mut parts = Parts::of_timestamp(local);
+        let offset_secs = ctx.zone().offset_at_utc(t);
+        let abbreviation = ctx
+            .zone()
+            .abbreviation_at_utc(t)
+            .unwrap_or_else(|| offset_text(offset_secs));
+        parts.zone = Some((offset_secs, abbreviation));
+        parts.write(template)
+    };
+    format(a[1].unwrap_str(), |template| {
+        template.text_of(local, arena, || write(template))
+    })
 }
 
-fn format<'a>(parts: Parts, template: &str, arena: &'a RowArena) -> EvalResult<'a> {
+fn format<'a>(
+    template: &str,
+    write: impl FnOnce(&Template) -> Result<&'a str, SqlError>,
+) -> EvalResult<'a> {
     if template.is_empty() {
         return Ok(Datum::Null);
     }
-    let template = parse(template)?;
-    let text = parts.write(&template)?;
+    let text = write(&*parse(template)?)?;
     crate::scalar::func::text::check_length(text.len())?;
-    Ok(Datum::String(arena.push_string(text)))
+    Ok(Datum::String(text))
 }
 
 /// The width is that of the digits; a sign comes before them. `write!` takes several times as long.
