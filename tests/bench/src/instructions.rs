@@ -59,7 +59,7 @@ const WORKLOADS: [(&str, Workload, Threads, f64); 11] = [
             events: 10_000,
         },
         Threads::Compute,
-        1.03,
+        0.65,
     ),
     (
         "nexmark-live",
@@ -69,9 +69,9 @@ const WORKLOADS: [(&str, Workload, Threads, f64); 11] = [
             events: 100,
         },
         Threads::Compute,
-        1.41,
+        1.05,
     ),
-    ("tpch", Workload::Tpch, Threads::Compute, 1.18),
+    ("tpch", Workload::Tpch, Threads::Compute, 0.75),
     (
         "ingestion",
         Workload::Nexmark {
@@ -80,10 +80,10 @@ const WORKLOADS: [(&str, Workload, Threads, f64); 11] = [
             events: 10_000,
         },
         Threads::All,
-        1.05,
+        0.96,
     ),
-    ("builds", Workload::Builds(BUILDS), Threads::Compute, 1.06),
-    ("many-views", Workload::ManyViews, Threads::Compute, 1.02),
+    ("builds", Workload::Builds(BUILDS), Threads::Compute, 0.6),
+    ("many-views", Workload::ManyViews, Threads::Compute, 0.8),
     (
         "lookup-1",
         Workload::Lookups {
@@ -91,7 +91,7 @@ const WORKLOADS: [(&str, Workload, Threads, f64); 11] = [
             protocol: "prepared",
         },
         Threads::All,
-        1.24,
+        1.03,
     ),
     (
         "lookup-128-simple",
@@ -100,7 +100,7 @@ const WORKLOADS: [(&str, Workload, Threads, f64); 11] = [
             protocol: "simple",
         },
         Threads::All,
-        1.28,
+        1.15,
     ),
     (
         "lookup-128-prepared",
@@ -109,10 +109,10 @@ const WORKLOADS: [(&str, Workload, Threads, f64); 11] = [
             protocol: "prepared",
         },
         Threads::All,
-        1.26,
+        1.15,
     ),
     ("insert-1", Workload::Inserts, Threads::All, 1.15),
-    ("pgbench", Workload::Pgbench, Threads::All, 1.1),
+    ("pgbench", Workload::Pgbench, Threads::All, 0.97),
 ];
 
 pub async fn run(options: &Options) -> Result<()> {
