@@ -707,7 +707,6 @@ async fn rows_within(
             let rows = lookup::look_up(attempt, &view, (shard, space), &keys, &mfp, bytes_max);
             Ok(Answer::Memory(rows?))
         }
-        // The slower paths are boxed, because each caller copies this future.
         BoundPath::Interpret { mir, inputs } => {
             Box::pin(async {
                 if exec.depends_on.iter().any(|id| id.is_system()) {
