@@ -25,6 +25,7 @@ use repr::format::FormatCtx;
 use repr::{GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
+use session::limits::statement_timeout;
 use session::registry::CancelHandle;
 use session::secrecy;
 use session::statement::access::needs_read_point;
@@ -290,8 +291,7 @@ pub fn parse(attempt: &Attempt<'_>, sql: &str) -> Result<Vec<Parsed>> {
 /// As [`parse()`]. The trees count towards the session's memory until the reservation is dropped.
 pub fn parse_held(attempt: &Attempt<'_>, sql: &str) -> Result<(Vec<Parsed>, Option<Reservation>)> {
     let long = sql.len() > INLINE_TEXT_BYTES;
-    let timeout = attempt.context.settings.statement_timeout();
-    let _running = attempt.cancel.running(timeout);
+    let _running = attempt.cancel.running(statement_timeout(attempt));
     let parse = || preparer(attempt).measured(|| syntax::parse::parse(sql));
     let (parsed, memory) = block_in_place_if(long, parse)?;
     let parsed = parsed.map_err(|error| secrecy::without_secrets(error, sql))?;

@@ -53,8 +53,15 @@ impl StatementLimits {
 pub fn statement_limits(attempt: &Attempt<'_>) -> StatementLimits {
     StatementLimits {
         cancel: Arc::clone(attempt.cancel),
-        timeout: attempt.context.settings.statement_timeout(),
+        timeout: statement_timeout(attempt),
     }
+}
+
+/// A failed transaction has no timeout. It accepts only rollbacks, and those must not be ended by
+/// the setting that they undo.
+pub fn statement_timeout(attempt: &Attempt<'_>) -> Option<Duration> {
+    let timeout = attempt.context.settings.statement_timeout();
+    timeout.filter(|_| !attempt.txn.has_failed())
 }
 
 /// Starts the statement timeout, for a new statement or for the next part of its rows, and sets

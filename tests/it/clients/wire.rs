@@ -637,10 +637,12 @@ fn statement_timeout_counts_while_a_statement_is_prepared_and_described() {
     assert_eq!(ask(b'P', &parse_body("p", &heavy, &[])).0, "1Z");
     // Planned again by Describe, because the catalog moves.
     assert_eq!(ask(b'Q', &cstr("create table u (v int)")).0, "CZ");
-    assert_eq!(ask(b'Q', &cstr("set statement_timeout = '20ms'")).0, "CZ");
-    assert_eq!(ask(b'D', &cstr("Sp")), cancelled);
-    assert_eq!(ask(b'P', &parse_body("q", &heavy, &[])), cancelled);
-    assert_eq!(ask(b'Q', &cstr("reset statement_timeout")).0, "CZ");
+    let begin = cstr("begin; set local statement_timeout = '20ms'");
+    for (tag, body) in [(b'D', cstr("Sp")), (b'P', parse_body("q", &heavy, &[]))] {
+        assert_eq!(ask(b'Q', &begin).0, "CCZ");
+        assert_eq!(ask(tag, &body), cancelled);
+        assert_eq!(ask(b'Q', &cstr("rollback")).0, "CZ");
+    }
     assert_eq!(ask(b'D', &cstr("Sp")).0, "tTZ");
 }
 

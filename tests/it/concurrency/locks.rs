@@ -201,11 +201,9 @@ fn waiting_for_a_lock_can_end_early() {
         b.run("set lock_timeout = '50ms'").await.expect("set");
         let late = "55P03: canceling statement due to lock timeout";
         assert_eq!(refusal(&b, "select pg_advisory_lock(1)").await, late);
-        b.run("set lock_timeout = 0; set statement_timeout = '50ms'")
-            .await
-            .expect("set");
-        assert_eq!(b.state("select pg_advisory_lock(1)").await, "57014");
-        b.run("set statement_timeout = 0").await.expect("set");
+        b.run("set lock_timeout = 0").await.expect("set");
+        let timed = "set local statement_timeout = '50ms'; select pg_advisory_lock(1)";
+        assert_eq!(b.state(timed).await, "57014");
         let cancel = b.cancel_token();
         let (ended, ()) = tokio::join!(b.state("select pg_advisory_lock(1)"), async {
             waiting(&c, 1).await;

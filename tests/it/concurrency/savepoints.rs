@@ -698,3 +698,23 @@ fn a_timeout_ends_the_applying_of_earlier_inserts() {
         .await;
     });
 }
+
+#[test]
+fn the_timeout_of_a_failed_transaction_does_not_end_its_rollback() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql().await;
+        let slow_to_parse = " /**/".repeat(100_000);
+        for rollback in ["rollback", "commit", "rollback to s"] {
+            let script = format!(
+                "begin
+                 savepoint s
+                 set local statement_timeout = 1
+                 select pg_sleep(60) -- 57014
+                 {rollback}{slow_to_parse}
+                 show statement_timeout -- 0"
+            );
+            play(&sql, &script).await;
+        }
+    });
+}

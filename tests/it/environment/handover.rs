@@ -155,16 +155,16 @@ fn the_only_replica_leaves_a_drained_node_when_another_has_taken_over() {
 
         must(&sql, &format!("alter node {drained} drain")).await;
         // Nobody takes it away while it serves.
-        must(&sql, "set statement_timeout = '100ms'").await;
+        let timed = mesh.sql(staying[0]).await.expect("a session");
+        must(&timed, "set statement_timeout = '100ms'").await;
         // While the drained node hands ENV over, the time may end before the statement begins.
         until("DROP NODE says what it has waited for", async || {
-            let early = sql.run(&format!("drop node {drained}")).await;
+            let early = timed.run(&format!("drop node {drained}")).await;
             let early = early.expect_err("others have not taken over");
             assert_eq!(sqlstate(&early), "57014");
             format!("{early:?}").contains("was not removed")
         })
         .await;
-        must(&sql, "reset statement_timeout").await;
         // The state before the successor looks like the one after it.
         let successors = format!(
             "select count(*) from ({}) h where node_id <> {drained}",
