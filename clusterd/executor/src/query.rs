@@ -11,6 +11,7 @@ mod locked;
 mod lookup;
 pub mod past;
 pub mod paths;
+mod plan_read;
 mod read_set;
 mod relations;
 mod run;
@@ -19,42 +20,37 @@ mod table_index;
 pub mod view;
 pub mod written;
 
-use crate::introspection;
-use crate::prepare::compile::{compile_dataflow, evaluate_constant};
+use crate::prepare::compile::evaluate_constant;
 use crate::prepare::{self, Sources};
 use crate::sequence::answered_numbers;
 use crate::steps::rows_in_steps;
 use crate::transaction::settings::set_and_report;
 use crate::transaction::snapshot::statement_read_point;
 use analyze::Recorder;
-use arranged::{ArrangementError, peek_request};
 use batch_executor::Answer;
 use catalog::{Catalog, ItemKind};
 use controller::desired::name_imports;
-use node::lead::{PeekRequest, TransientQuery};
 use optimizer::optimize::{BoundPath, BoundSelect, Execution, SelectExec, SelectPath, row_by_row};
-use past::{check_not_replaced, plan_for_past};
+use past::plan_for_past;
 use plan::memory::Pool;
 use plan::{Dataflow, Finishing, Mfp, ScalarExpr};
+use plan_read::PlanRead;
 use planner::plans::{AsOfPlan, Effect, QueryPlan, SelectPlan};
 use protocol::monitoring::Wait;
 use repr::error::{ErrorKind, Result};
 use repr::{
     ClusterId, Datum, Diff, GlobalId, RelationDesc, Row, ShardId, SqlError, SqlState, Timestamp,
 };
-use run::{QueryRun, RunError};
 use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::{ReadPoint, latest_state};
 use session::adapter::view_errors::with_view_name;
 use session::context::Context;
-use session::monitoring::reports::Reports;
 use session::statement::compiled::{Compiled, CompiledSelect};
 use session::statement::output::{Output, RESULT_BYTES_MAX, RowSet, gather};
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
 use session::statement::scan::{ScannedRows, TableScan};
-use session::statement::values::with_values;
 use session::transaction::failure::Failure;
 use session::transaction::{Queued, Transaction};
 use spill::SpillScope;
@@ -456,7 +452,14 @@ async fn finished_rows(
 ) -> Result<Answer<Vec<Row>>, Failure> {
     // Discard the changes of settings that a failed statement has asked for.
     attempt.context.settings.take_asked();
-    let rows = rows_within(attempt, exec, finishing, params, point, ts, budget).await?;
+    let read = PlanRead {
+        exec,
+        finishing,
+        point,
+        as_of: ts,
+        budget,
+    };
+    let rows = read.rows(attempt, params).await?;
     if let Some(recorder) = &budget.recorder {
         recorder.path_ended(exec, finishing, &rows);
     }
@@ -654,187 +657,14 @@ pub async fn read_rows(
     point: &ReadPoint,
     as_of: Option<Timestamp>,
 ) -> Result<Rows, Failure> {
-    let answer = rows_within(
-        attempt,
+    let read = PlanRead {
         exec,
-        &exec.finishing,
-        params,
+        finishing: &exec.finishing,
         point,
         as_of,
-        &ANY_ANSWER,
-    );
-    Ok(answer.await?.in_memory()?)
-}
-
-/// Returns at least those rows that `finishing` needs. Slow paths are boxed, because each caller copies
-/// the future.
-async fn rows_within(
-    attempt: &mut Attempt<'_>,
-    exec: &SelectExec,
-    finishing: &Finishing,
-    params: &Params,
-    point: &ReadPoint,
-    as_of: Option<Timestamp>,
-    budget: &Budget,
-) -> Result<Answer, Failure> {
-    if as_of.is_none()
-        && budget.recorder.is_none()
-        && !read_set::checks_reads(attempt.txn)
-        && let Some(rows) = lookup::look_up_in_index(attempt, exec, params, point)
-// The executor may choose another index, and the pages of a query must have one order.
-&& (rows.len() <= 1 || !finishing.order_by.is_empty() || finishing.limit.is_none() && finishing.offset == 0)
-    {
-        return Ok(Answer::Memory(rows));
-    }
-    let read_before = read_set::whole_tables(attempt.txn, exec);
-    let bound = bind_reads(attempt, exec, params, point, as_of)?;
-    let view = match as_of {
-        Some(ts) => {
-            check_not_replaced(point.state.catalog(), exec.depends_on.iter().copied(), ts)?;
-            chosen_view(attempt.adapter, attempt.txn, &exec.shards, ts, point)?
-        }
-        None => own_view(attempt.txn, point),
+        budget: &ANY_ANSWER,
     };
-    match bound.path {
-        BoundPath::Constant { rows } => Ok(Answer::Memory(rows?)),
-        BoundPath::Lookup {
-            shard,
-            space,
-            keys,
-            mfp,
-        } => {
-            let bytes_max = budget.bytes_max as u64;
-            let rows = lookup::look_up(attempt, &view, (shard, space), &keys, &mfp, bytes_max);
-            Ok(Answer::Memory(rows?))
-        }
-        BoundPath::Interpret { mir, inputs } => {
-            Box::pin(async {
-                if exec.depends_on.iter().any(|id| id.is_system()) {
-                    *attempt.reports_mut() = Box::pin(introspection::request_reports(
-                        attempt,
-                        &exec.depends_on,
-                        point,
-                    ))
-                    .await;
-                }
-                let unordered = finishing.order_by.is_empty();
-                // With an OFFSET, rows are read in a fixed order: clients that fetch page after
-                // page expect the same order for each page.
-                let skips = (finishing.offset > 0).then_some(u64::MAX);
-                let wanted = finishing.wanted().or(skips).filter(|_| unordered);
-                let visits = read_set::watch_indexes(attempt.txn, exec, &read_before, point)
-                    .filter(|_| as_of.is_none());
-                let run = QueryRun {
-                    mir: &mir,
-                    inputs: &inputs,
-                    view: &view,
-                    budget,
-                    demand: budget.demand(wanted, finishing),
-                    visits: visits.as_ref(),
-                    work_rows_max: u64::MAX,
-                };
-                let rows = Box::pin(run.rows(attempt, point.state.catalog())).await;
-                *attempt.reports_mut() = Reports::default();
-                // The query has outgrown this node, or its reads the network.
-                let too_large = match rows {
-                    Ok(rows) => {
-                        if let Some(visits) = visits {
-                            read_set::narrow(attempt.txn, visits);
-                        }
-                        return Ok(rows);
-                    }
-                    Err(RunError::Here(error)) if error.kind() == ErrorKind::OutOfMemory => error,
-                    Err(RunError::Here(error)) => return Err(error.into()),
-                    Err(RunError::Network(error)) => error,
-                    Err(RunError::InCluster(failure)) if mir.is_recursive() => failure.error,
-                    Err(RunError::InCluster(ArrangementError { arrangement, error })) => {
-                        let (export, cluster) = (arrangement.export, arrangement.cluster);
-                        let failure =
-                            read_failure(attempt, (export, cluster), error, exec, point, as_of);
-                        return Err(Box::pin(failure).await);
-                    }
-                };
-                let may_retry = budget.has_clusters && as_of.is_none();
-                if !(may_retry && may_fit_a_cluster(attempt.context, attempt.txn, exec, point)) {
-                    return Err(too_large.into());
-                }
-                Box::pin(rows_in_cluster(
-                    attempt,
-                    (exec, finishing),
-                    &mir,
-                    point,
-                    budget,
-                    too_large,
-                ))
-                .await
-            })
-            .await
-        }
-        BoundPath::Peek { keys, .. } if keys.is_empty() => Ok(Answer::Memory(vec![])),
-        BoundPath::Peek {
-            export,
-            cluster,
-            keys,
-            mfp,
-        } => {
-            let ts = as_of.unwrap_or(point.ts);
-            let request = PeekRequest {
-                keys: Some(keys),
-                limit: finishing.wanted().filter(|_| finishing.order_by.is_empty()),
-                ..peek_request(attempt, point.state.catalog(), export, ts, mfp)
-            };
-            let _waiting = attempt.activity().waiting(Wait::Peek(export));
-            match Box::pin(attempt.adapter.clusters.peek(cluster, request)).await {
-                Ok(rows) => Ok(Answer::Memory(rows)),
-                Err(error) => {
-                    let failure =
-                        read_failure(attempt, (export, cluster), error, exec, point, as_of);
-                    Err(Box::pin(failure).await)
-                }
-            }
-        }
-        BoundPath::Dataflow {
-            dataflow,
-            arity,
-            cluster,
-            ..
-        } => {
-            Box::pin(async {
-                let imports = dataflow.indexes.keys().copied().collect();
-                let _waiting = attempt
-                    .activity()
-                    .waiting(Wait::Dataflow { cluster, imports });
-                let query = TransientQuery {
-                    dataflow: with_current_imports(dataflow, point.state.catalog()),
-                    ts: as_of.unwrap_or(point.ts),
-                    arity,
-                    bytes_max: answer_bytes_max(attempt.memory),
-                    catalog_version: point.state.catalog().version,
-                    relaxed: attempt.context.settings.relaxed_reads(),
-                };
-                let clusters = &attempt.adapter.clusters;
-                let rows = match &budget.recorder {
-                    Some(recorder) => {
-                        Box::pin(recorder.query(clusters, cluster, query, exec)).await
-                    }
-                    None => clusters.query(cluster, query).await,
-                };
-                match rows {
-                    Ok(rows) => Ok(Answer::Memory(rows)),
-                    Err(error) => Err(Box::pin(peek_failure(
-                        attempt.adapter,
-                        attempt.context,
-                        error,
-                        exec,
-                        point,
-                        as_of,
-                    ))
-                    .await),
-                }
-            })
-            .await
-        }
-    }
+    Ok(read.rows(attempt, params).await?.in_memory()?)
 }
 
 /// Converts the error of a read of an arrangement into the statement's failure.
@@ -870,39 +700,6 @@ fn may_fit_a_cluster(
         && !exec.shards.is_empty()
         && !exec.depends_on.iter().any(|id| id.is_system())
         && !txn.has_own(&exec.shards, point)
-}
-
-/// Computes the plan of a query that has `failed` in a temporary dataflow. A recursion gets none,
-/// and computes its views from their tables instead.
-async fn rows_in_cluster(
-    attempt: &mut Attempt<'_>,
-    (failed, finishing): (&SelectExec, &Finishing),
-    mir: &plan::Mir,
-    point: &ReadPoint,
-    budget: &Budget,
-    too_large: SqlError,
-) -> Result<Answer, Failure> {
-    let transient = attempt.adapter.transient_id();
-    let catalog = Arc::clone(point.state.catalog());
-    let (planned, _) = with_values(attempt, &catalog, |values| {
-        compile_dataflow(mir.clone(), values, transient)
-    });
-    let is_alternative = |exec: &SelectExec| {
-        matches!(&exec.path, SelectPath::Dataflow { .. })
-            || exec.arrangements().is_empty() && !failed.arrangements().is_empty()
-    };
-    match planned {
-        Ok(exec) if is_alternative(&exec) => {
-            let params = Params::default();
-            let rows = rows_within(attempt, &exec, finishing, &params, point, None, budget);
-            match rows.await {
-                // The attempt on this node has outlasted the read window, and a retry would, too.
-                Err(Failure::SnapshotTooOld(_)) => Err(too_large.into()),
-                rows => rows,
-            }
-        }
-        Ok(_) | Err(_) => Err(too_large.into()),
-    }
 }
 
 /// Binds the parameters of a plan, and records what it reads.

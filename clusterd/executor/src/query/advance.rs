@@ -6,7 +6,8 @@
 //! repeated at the later state, and if the answer is the same, the reads of that run replace the
 //! earlier ones.
 
-use super::{ANY_ANSWER, finish, rows_within};
+use super::plan_read::PlanRead;
+use super::{ANY_ANSWER, finish};
 use crate::transaction::refresh::{RefreshError, keeps_definitions, refresh};
 use repr::Row;
 use repr::SqlError;
@@ -69,7 +70,14 @@ async fn repeat(
     let attempt = &mut *guard.attempt;
     attempt.txn.set_read_point(point.clone());
     let scope = attempt.txn.reads_mut().open_scope();
-    let rows = rows_within(attempt, exec, finishing, params, point, None, &ANY_ANSWER).await;
+    let read = PlanRead {
+        exec,
+        finishing,
+        point,
+        as_of: None,
+        budget: &ANY_ANSWER,
+    };
+    let rows = read.rows(attempt, params).await;
     // The first run has changed the settings that the query asks for.
     attempt.context.settings.take_asked();
     let answer = finish(attempt, exec, finishing, rows?)?.in_memory()?;

@@ -12,8 +12,9 @@ use session::statement::params::Params;
 use session::transaction::failure::Failure;
 use state::State;
 
+use super::plan_read::PlanRead;
 use super::spill::SpillScope;
-use super::{ANY_ANSWER, Budget, Rows, read_rows, rows_within, scan_rows};
+use super::{ANY_ANSWER, Budget, Rows, read_rows, scan_rows};
 
 pub type RowStream = Box<dyn Iterator<Item = Result<Row>> + Send + Sync>;
 
@@ -59,7 +60,14 @@ pub async fn read_written(
         order_by: order_by.to_vec(),
         ..Finishing::clone(&exec.finishing)
     };
-    match rows_within(attempt, exec, &finishing, params, point, None, &budget).await {
+    let read = PlanRead {
+        exec,
+        finishing: &finishing,
+        point,
+        as_of: None,
+        budget: &budget,
+    };
+    match read.rows(attempt, params).await {
         Ok(Answer::Memory(rows)) => Ok(WrittenRows::Few(rows)),
         Ok(Answer::Streamed(rows)) => Ok(WrittenRows::Many(Box::new(rows))),
         Err(Failure::Sql(error))
