@@ -259,7 +259,10 @@ mod tests {
     use crate::operator::stateless::map_messages;
     use std::cell::RefCell;
     use std::rc::Rc;
+    use timely::container::CapacityContainerBuilder;
+    use timely::dataflow::InputHandle;
     use timely::dataflow::operators::{Input, InspectCore, Probe};
+    use timely::worker::Worker;
 
     /// Emits the sum of a group as a difference whenever output is requested.
     struct Sum;
@@ -289,9 +292,11 @@ mod tests {
         )])
     }
 
-    #[test]
-    fn updates_at_the_frontier_are_not_emitted_at_an_earlier_time() {
-        let emitted = timely::execute_directly(|worker| {
+    /// The times and sums that are emitted for an input before time 7.
+    fn emitted_for(
+        feed: fn(&mut InputHandle<T, CapacityContainerBuilder<Updates>>, &mut Worker),
+    ) -> Vec<(T, i128)> {
+        timely::execute_directly(move |worker| {
             let emitted = Rc::new(RefCell::new(vec![]));
             let seen = Rc::clone(&emitted);
             let see = move |event: Result<(&T, &Updates), &[T]>| {
@@ -316,46 +321,29 @@ mod tests {
                 );
                 (input, rows.inspect_container(see).probe().0)
             });
+            feed(&mut input, worker);
+            input.advance_to(7);
+            worker.step_while(|| probe.less_than(&7));
+            emitted.take()
+        })
+    }
+
+    #[test]
+    fn updates_at_the_frontier_are_not_emitted_at_an_earlier_time() {
+        let emitted = emitted_for(|input, worker| {
             // The first update waits for the frontier; by then the second one has arrived, too.
             input.send_batch(&mut message(5, 1));
             worker.step();
             input.advance_to(6);
             input.send_batch(&mut message(6, 1));
             worker.step();
-            input.advance_to(7);
-            worker.step_while(|| probe.less_than(&7));
-            emitted.take()
         });
         assert_eq!(emitted, [(5, 1), (6, 2)]);
     }
 
     #[test]
     fn each_time_is_emitted_once_with_all_its_updates() {
-        let emitted = timely::execute_directly(|worker| {
-            let emitted = Rc::new(RefCell::new(vec![]));
-            let seen = Rc::clone(&emitted);
-            let see = move |event: Result<(&T, &Updates), &[T]>| {
-                seen.borrow_mut().extend(
-                    event
-                        .iter()
-                        .flat_map(|(_, updates)| updates.iter())
-                        .map(|update| (update.time, update.diff.get())),
-                )
-            };
-            let (mut input, probe) = worker.dataflow::<T, _, _>(|scope| {
-                let (input, stream) = scope.new_input::<Updates>();
-                let (rows, _) = maintain(
-                    vec![channel::Edge::by_key(map_messages(
-                        stream,
-                        "input",
-                        |same| same,
-                    ))],
-                    Sum,
-                    &Footprint::default(),
-                    "sums",
-                );
-                (input, rows.inspect_container(see).probe().0)
-            });
+        let emitted = emitted_for(|input, worker| {
             // The first update arrives while the frontier is below its time, the second when the
             // frontier has reached it.
             input.send_batch(&mut message(5, 1));
@@ -364,9 +352,6 @@ mod tests {
             worker.step();
             input.send_batch(&mut message(5, 2));
             input.send_batch(&mut message(6, 1));
-            input.advance_to(7);
-            worker.step_while(|| probe.less_than(&7));
-            emitted.take()
         });
         assert_eq!(emitted, [(5, 3), (6, 4)]);
     }

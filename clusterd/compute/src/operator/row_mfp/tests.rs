@@ -13,15 +13,19 @@ fn literal(datum: Datum<'_>, ty: &SqlType) -> ScalarExpr {
     ScalarExpr::literal(datum, ty.clone())
 }
 
-/// Compares bytes, so that scales and the signs of zeros count.
-fn assert_agrees(expressions: Vec<ScalarExpr>, filter: Option<ScalarExpr>, values: &[Datum<'_>]) {
+/// Compares bytes, so that scales and the signs of zeros count. Returns whether the MFP was also
+/// evaluated by column.
+fn assert_agrees(
+    expressions: Vec<ScalarExpr>,
+    filter: Option<ScalarExpr>,
+    values: &[Datum<'_>],
+) -> bool {
     let mfp = Mfp {
         projection: (1..2 + expressions.len()).collect(),
         predicates: filter.into_iter().map(|p| (2, p)).collect(),
         expressions,
         ..Mfp::identity(2)
     };
-    assert_blocks_agree(&mfp, values);
     let mut compiled = RowMfp::new(&mfp, &[1, 1]);
     for x in values {
         for y in values {
@@ -41,14 +45,16 @@ fn assert_agrees(expressions: Vec<ScalarExpr>, filter: Option<ScalarExpr>, value
             assert_eq!(viewed, expected, "{mfp:?} of {x:?} and {y:?}");
         }
     }
+    let suits_blocks = RowMfp::new(&mfp, &[2]).suits_blocks();
+    if suits_blocks {
+        assert_blocks_agree(&mfp, values);
+    }
+    suits_blocks
 }
 
 /// Each block has a pair of values with NULLs and now and then another value, so that most have vectors.
 fn assert_blocks_agree(mfp: &Mfp, values: &[Datum<'_>]) {
     let (mut compiled, mut random) = (RowMfp::new(mfp, &[2]), Random(3));
-    if !compiled.suits_blocks() {
-        return;
-    }
     for pair in values.iter().flat_map(|x| values.iter().map(|y| [*x, *y])) {
         let mut rows = [pair; repr::BLOCK_ROWS];
         let other = (random.below(3) == 0).then(|| values[random.below(values.len())]);
@@ -105,7 +111,10 @@ fn assert_arithmetic_agrees(prefix: &str, names: &[&str], ty: &SqlType, values: 
             then: Box::new(then.clone()),
             els: Box::new(y.clone()),
         };
-        assert_agrees(vec![once.clone()], None, &values);
+        assert!(
+            assert_agrees(vec![once.clone()], None, &values),
+            "{name} has a kernel"
+        );
         assert_agrees(vec![nested.clone()], Some(less.clone()), &values);
         assert_agrees(
             vec![choice(&less, &x), choice(&less, &nested)],
@@ -305,9 +314,14 @@ fn random_condition(random: &mut Random, columns: usize, depth: usize) -> Scalar
 fn random_expressions_fail_for_the_same_rows() {
     let values = [&INTEGERS.map(Datum::Int64)[..], &[Datum::Null]].concat();
     let random = &mut Random(2);
+    let mut by_column = 0;
     for round in 0..1000 {
         let expressions = [2, 3].map(|columns| random_number(random, columns, round % 4));
         let filter = (round % 3 > 0).then(|| random_condition(random, 2, round % 4));
-        assert_agrees(expressions.into(), filter, &values);
+        by_column += usize::from(assert_agrees(expressions.into(), filter, &values));
     }
+    assert!(
+        by_column >= 200,
+        "only {by_column} MFPs were evaluated by column"
+    );
 }
