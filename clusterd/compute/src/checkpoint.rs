@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Checkpoints of another version are not used. It must be raised with any change of the bytes that a plan
 /// keeps: of the number, order and layout of its traces, of sort keys, or of the worker that has a row. The
 /// golden checkpoint in `tests/data` shows such changes.
-pub const STATE_VERSION: u32 = 3;
+pub const STATE_VERSION: u32 = 4;
 
 /// One process's share of a checkpoint.
 ///

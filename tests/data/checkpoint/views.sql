@@ -17,3 +17,4 @@ select id, s from t where mz_now() < 9000000000000000 + id
 select name, count(*) from v2 group by name
 select a.id, b.name from v1 a join v2 b using (id) join v3 c using (id)
 select k, percentile_disc(0.5) within group (order by n) from t group by k
+select k, min_by(s, id), max_by(s, id) from t group by k

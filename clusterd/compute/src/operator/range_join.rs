@@ -22,6 +22,7 @@
 //!
 //! All rows of a key are on one worker. The operator relies on the total order of time.
 
+mod first_rows;
 mod keys;
 mod lists;
 mod pending;
@@ -35,6 +36,7 @@ use crate::operator::groups::{GroupLogic, maintain};
 use crate::operator::outputs::Changes;
 use crate::operator::row_mfp::RowMfp;
 use crate::trace::footprint::Footprint;
+use first_rows::FirstRows;
 use keys::side_and_item;
 use lists::Lists;
 use pending::Pending;
@@ -85,6 +87,8 @@ struct Sides {
 
 #[derive(Default)]
 struct Work {
+    /// They are handed over before any pending change is matched.
+    first_rows: Option<Box<FirstRows>>,
     pending: Pending,
     /// Changes that are in their tree already, and whose partners are being read.
     probes: Vec<Probe>,
@@ -134,7 +138,16 @@ impl Matcher {
             if *steps == 0 {
                 return false;
             }
-            if let Some(mut probe) = work.probes.pop() {
+            if let Some(rows) = &mut work.first_rows {
+                if !rows.hand_over(
+                    &mut state.trees,
+                    self.orders,
+                    &mut work.pending,
+                    &mut self.tally,
+                ) {
+                    work.first_rows = None;
+                }
+            } else if let Some(mut probe) = work.probes.pop() {
                 let (tree, order) = (&state.trees[1 - probe.side], self.orders[1 - probe.side]);
                 if let Some(leaf) = probe.search.next_leaf(tree, order) {
                     self.emit_matches(&probe, leaf, time, out);
@@ -265,12 +278,18 @@ impl Matcher {
                 .map(|items| items.map(|(item, count)| (item.to_item(), count)));
             state.trees[side] = Tree::new(matched.collect(), self.orders[side], &mut self.tally);
             for (item, diff) in new {
-                state
-                    .work
-                    .get_or_insert_default()
-                    .pending
-                    .add((side, item), diff, &mut self.tally);
+                self.add_change(state, side, item, diff);
             }
+        }
+    }
+
+    fn add_change(&mut self, state: &mut Sides, side: usize, item: Item, diff: WideDiff) {
+        let work = state.work.get_or_insert_default();
+        if diff > WideDiff::ZERO && state.trees.iter().all(Tree::is_empty) {
+            let rows = work.first_rows.get_or_insert_default();
+            rows.add(side, (item, diff), &mut self.tally);
+        } else {
+            work.pending.add((side, item), diff, &mut self.tally);
         }
     }
 }
@@ -284,12 +303,7 @@ impl GroupLogic for Matcher {
         }
         let (side, item) = side_and_item(value);
         self.with_tally(state, |matcher, state| {
-            let work = state.work.get_or_insert_default();
-            work.pending.add(
-                (side, ItemRef::new(item).to_item()),
-                diff,
-                &mut matcher.tally,
-            );
+            matcher.add_change(state, side, ItemRef::new(item).to_item(), diff);
         });
     }
 

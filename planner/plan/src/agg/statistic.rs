@@ -8,7 +8,6 @@ use super::eval::count;
 use crate::scalar::func::aggregate::{fraction, ordered};
 use repr::{Datum, Diff, SqlError};
 use serde::{Deserialize, Serialize};
-use smallvec::SmallVec;
 use std::cmp::{Ordering, Reverse};
 
 /// Which of a group's values is asked for.
@@ -69,9 +68,8 @@ impl Statistic {
         let Statistic::Nth { order, .. } = self else {
             return Ordering::Equal;
         };
-        let left: SmallVec<[Datum<'_>; 4]> = left.unwrap_record().iter().collect();
-        let right: SmallVec<[Datum<'_>; 4]> = right.unwrap_record().iter().collect();
-        ordered::compare(&left, &right, order)
+        let (left, right) = (left.unwrap_record(), right.unwrap_record());
+        ordered::compare_pairs(left.iter().zip(right.iter()), order)
     }
 
     /// The statistic of arguments in the order of `array_agg`, with their multiplicities.

@@ -1,4 +1,5 @@
-//! Comparing packed datums in SQL order. Integers, times and short strings are not decoded.
+//! Comparing packed datums in SQL order. Integers, times, short strings and most numerics are not
+//! decoded.
 
 use super::iter::load;
 use super::{RowRef, tag};
@@ -39,13 +40,25 @@ impl RowRef<'_> {
 
     #[inline(never)]
     fn cmp_first_datum(self, other: RowRef<'_>) -> Ordering {
-        self.column(0).cmp(&other.column(0))
+        match (short_numeric(self.bytes), short_numeric(other.bytes)) {
+            (Some((scale, left)), Some((other_scale, right))) if scale == other_scale => {
+                left.cmp(&right)
+            }
+            _ => self.column(0).cmp(&other.column(0)),
+        }
     }
+}
+
+/// The scale and the mantissa of the first datum, if it is a numeric of at most 64 bits.
+#[inline(always)]
+fn short_numeric(bytes: &[u8]) -> Option<(u8, i64)> {
+    let length = usize::from(bytes[0].wrapping_sub(tag::NUMERIC));
+    (length <= 8).then(|| (bytes[1], load(&bytes[2..], length)))
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::{Date, Datum, PgTimestamp, Row};
+    use crate::{Date, Datum, Numeric, PgTimestamp, Row};
 
     #[test]
     fn packed_datums_compare_like_decoded_ones() {
@@ -60,6 +73,9 @@ mod tests {
                 Datum::Timestamp(PgTimestamp(n)),
                 Datum::TimestampTz(PgTimestamp(n)),
             ]);
+            let numerics = [(1, 0), (1, 2), (100, 2)]
+                .map(|(factor, scale)| Numeric::from_parts(i128::from(n) * factor, scale).unwrap());
+            datums.extend(numerics.map(Datum::Numeric));
         }
         for left in &datums {
             let alone = Row::pack_slice(&[*left]);

@@ -32,6 +32,10 @@ impl Pending {
         self.listed.push((new, diff));
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.listed.is_empty() && self.many.is_empty()
+    }
+
     /// The change has been counted as an entry of its own.
     fn add_to_map(&mut self, new: Change, diff: WideDiff, tally: &mut Tally) {
         match self.many.entry(new) {

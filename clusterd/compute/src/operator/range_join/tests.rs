@@ -207,3 +207,26 @@ fn repeated_searches_stop_scanning_the_rows_of_a_single_partner() {
         assert!(end < 15 || steps < 200, "{steps} steps");
     }
 }
+
+#[test]
+fn a_tree_that_was_built_in_bulk_has_each_row_once() {
+    // The sizes are around those of a leaf, of an inner node, and of a run.
+    for size in [2, 24, 25, 288, 289, 512, 513, 3457] {
+        for side in [0, 1] {
+            let mut join = Overlaps::new();
+            // Each point comes twice, in different runs if there are several.
+            let points = (0..2 * size).map(|n| n * 7919 % size);
+            let mut rows = Vec::from_iter(points.map(|at| (side, [at, at + 1, at], 1)));
+            rows.extend([[0, size / 2, -1], [size / 2, size, -1]].map(|half| (1 - side, half, 1)));
+            for sign in [1, -1] {
+                let pairs = (0..size).map(|at| [[at, -1], [-1, at]][side].map(Datum::Int64));
+                let mut expected = Vec::from_iter(pairs.map(|pair| (Row::pack(pair), 2 * sign)));
+                expected.sort();
+                rows.iter_mut().for_each(|(_, _, diff)| *diff = sign);
+                assert_eq!(join.commit(&rows, 7).0, expected, "{size} points");
+            }
+            assert!(Matcher::is_removable(&join.sides));
+            assert_eq!(Matcher::heap_bytes(&join.sides), 0);
+        }
+    }
+}

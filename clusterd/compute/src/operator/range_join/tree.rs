@@ -23,6 +23,10 @@
 //!
 //! Nodes are removed when they are empty, and never merged.
 
+mod builder;
+
+pub(super) use builder::TreeBuilder;
+
 use crate::data::rows::PrefixedBytes;
 use crate::data::types::WideDiff;
 use crate::pace;
@@ -248,13 +252,14 @@ struct Bounds {
 }
 
 impl Tree {
-    pub fn new(mut entries: Vec<Entry>, order: Order, tally: &mut Tally) -> Tree {
-        tally.steps += entries.len();
+    pub fn new(entries: Vec<Entry>, order: Order, tally: &mut Tally) -> Tree {
         entries.iter().for_each(|(item, _)| tally.count(item, 1));
-        entries.sort_unstable_by(|(a, _), (b, _)| order.against(b)(a));
-        tally.consolidate(&mut entries, |item| item);
-        Tree {
-            root: Node::of_sorted(entries, order),
+        let mut builder = TreeBuilder::new(order);
+        builder.add_run(entries, tally);
+        loop {
+            if let Some(tree) = builder.build_leaf(tally) {
+                return tree;
+            }
         }
     }
 
@@ -341,30 +346,7 @@ fn child_of(children: &[Child], order: Order, item: &Item) -> usize {
     children[1..].partition_point(|child| position(&child.separator).is_le())
 }
 
-/// Cuts a list into the contents of nodes, which have room to grow before they are full.
-fn into_nodes<I>(list: Vec<I>, full: usize) -> impl Iterator<Item = Vec<I>> {
-    let mut rest = list.into_iter();
-    std::iter::from_fn(move || (rest.len() > 0).then(|| rest.by_ref().take(full * 3 / 4).collect()))
-}
-
 impl Node {
-    fn of_sorted(mut entries: Vec<Entry>, order: Order) -> Node {
-        if entries.len() < LEAF_ITEMS_MAX {
-            if entries.len() < entries.capacity() / 2 {
-                entries.shrink_to_fit();
-            }
-            return Node::Leaf(entries);
-        }
-        let leaf = |part: Vec<Entry>| Child::new(part[0].0.clone(), Node::Leaf(part), order);
-        let inner =
-            |part: Vec<Child>| Child::new(part[0].separator.clone(), Node::Inner(part), order);
-        let mut level: Vec<Child> = into_nodes(entries, LEAF_ITEMS_MAX).map(leaf).collect();
-        while level.len() >= CHILDREN_MAX {
-            level = into_nodes(level, CHILDREN_MAX).map(inner).collect();
-        }
-        Node::Inner(level)
-    }
-
     fn is_empty(&self) -> bool {
         match self {
             Node::Leaf(entries) => entries.is_empty(),

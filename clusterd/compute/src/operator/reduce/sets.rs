@@ -75,12 +75,7 @@ pub fn keying(input: &Mfp, plan: &ReducePlan) -> Keying {
 
 /// The aggregate by whose argument rows are presorted. With a list, `limit_lists` needs plain rows.
 fn sorted_argument(plan: &ReducePlan) -> Option<usize> {
-    let sorts = |of: &AggregateExpr| {
-        matches!(
-            of.func,
-            AggregateFunc::OrderStatistic(Statistic::Percentile(_) | Statistic::Mode { .. }, _)
-        )
-    };
+    let sorts = |of: &AggregateExpr| matches!(of.func, AggregateFunc::OrderStatistic(..));
     plan.aggregates
         .iter()
         .position(sorts)

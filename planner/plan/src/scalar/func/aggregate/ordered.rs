@@ -41,9 +41,16 @@ pub(crate) fn sorted<'a>(records: Datum<'a>, order: &str) -> Vec<Vec<Datum<'a>>>
     rows
 }
 
-pub(crate) fn compare(left: &[Datum<'_>], right: &[Datum<'_>], order: &str) -> Ordering {
-    for (i, code) in order.as_bytes().chunks_exact(2).enumerate() {
-        let (l, r) = (left[i], right[i]);
+pub(super) fn compare(left: &[Datum<'_>], right: &[Datum<'_>], order: &str) -> Ordering {
+    compare_pairs(left.iter().copied().zip(right.iter().copied()), order)
+}
+
+#[inline]
+pub(crate) fn compare_pairs<'a, 'b>(
+    keys: impl Iterator<Item = (Datum<'a>, Datum<'b>)>,
+    order: &str,
+) -> Ordering {
+    for (code, (l, r)) in order.as_bytes().chunks_exact(2).zip(keys) {
         let ordering = match (l.is_null(), r.is_null()) {
             (true, true) => Ordering::Equal,
             (true, false) if code[1] == b'f' => Ordering::Less,
