@@ -2,9 +2,9 @@
 
 use super::adjustments::Adjustment;
 use super::line_end::{Found, LineEnds, Stray};
-use super::text::length_before;
 use planner::plans::CopyOptions;
 use repr::error::Result;
+use repr::short_bytes::find_either;
 use repr::{SqlError, SqlState};
 
 /// A field of a CSV record.
@@ -60,7 +60,7 @@ impl RecordScan {
         loop {
             let rest = bytes.get(self.at..).unwrap_or_default();
             if self.quoted {
-                self.at += length_before(quote, escape, rest);
+                self.at += find_either(quote, escape, rest, 0);
             } else if self.delimiter.is_none() {
                 self.at += memchr::memchr3(quote, b'\n', b'\r', rest).unwrap_or(rest.len());
             }
@@ -120,7 +120,7 @@ pub fn split_plain<'a>(
         let quoted = bytes.get(at) == Some(&quote);
         let start = at + usize::from(quoted);
         let stop = if quoted { escape } else { delimiter };
-        let end = start + length_before(quote, stop, &bytes[start..]);
+        let end = find_either(quote, stop, bytes, start);
         at = end + usize::from(quoted);
         let is_closed = !quoted || bytes.get(end) == Some(&quote);
         if !is_closed || bytes.get(at).is_some_and(|b| *b != delimiter) {

@@ -1,6 +1,7 @@
 //! Reading and writing lines in text format.
 
 use repr::error::Result;
+use repr::short_bytes::find_either;
 use repr::{SqlError, SqlState};
 
 /// Splits a line (without its line end) into fields and resolves escapes. NULL is returned as
@@ -14,26 +15,17 @@ pub fn split<'a>(
     fields.clear();
     let bytes = line.as_bytes();
     let mut start = 0;
-    if memchr::memchr(b'\\', bytes).is_none() && delimiter.is_ascii() {
-        let mut ends = memchr::memchr_iter(delimiter, bytes);
-        while start <= line.len() {
-            let raw = &line[start..ends.next().unwrap_or(line.len())];
-            fields.push((raw != null).then_some(raw.into()));
-            start += raw.len() + 1;
-        }
-        return Ok(());
-    }
     let mut at = 0;
     let mut escaped = false;
     loop {
-        at += length_before(delimiter, b'\\', bytes.get(at..).unwrap_or_default());
+        at = find_either(delimiter, b'\\', bytes, at);
         match bytes.get(at) {
             Some(b'\\') => {
                 escaped = true;
                 at += 2;
             }
             end => {
-                let raw = line.get(start..at.min(line.len())).ok_or_else(|| {
+                let raw = line.get(start..at).ok_or_else(|| {
                     SqlError::new(
                         SqlState::CHARACTER_NOT_IN_REPERTOIRE,
                         "a multi-byte character is escaped",
@@ -55,29 +47,6 @@ pub fn split<'a>(
             }
         }
     }
-}
-
-/// The number of bytes before the first `a` or `b`, or of all if there is none.
-///
-/// Most fields are so short that a call of `memchr` takes longer than the search. So the first two
-/// words are searched here: subtracting 1 from each byte of a word sets the high bit of its lowest
-/// zero byte, and of no byte below it that did not have that bit.
-#[inline]
-pub fn length_before(a: u8, b: u8, bytes: &[u8]) -> usize {
-    const ONES: u64 = u64::from_le_bytes([1; 8]);
-    let zeros = |word: u64| word.wrapping_sub(ONES) & !word & (ONES << 7);
-    let mut at = 0;
-    while at < 16
-        && let Some(word) = bytes[at..].first_chunk()
-    {
-        let word = u64::from_le_bytes(*word);
-        let found = zeros(word ^ (ONES * u64::from(a))) | zeros(word ^ (ONES * u64::from(b)));
-        if found != 0 {
-            return at + found.trailing_zeros() as usize / 8;
-        }
-        at += 8;
-    }
-    memchr::memchr2(a, b, &bytes[at..]).map_or(bytes.len(), |found| at + found)
 }
 
 fn unescape(raw: &str) -> Result<String> {
@@ -184,18 +153,6 @@ mod tests {
             escape(&format!("{long}{last}"), b'|', &mut whole);
             escape(&last.to_string(), b'|', &mut expected);
             assert_eq!(whole, expected);
-        }
-    }
-
-    #[test]
-    fn the_first_of_two_bytes_is_found_at_any_place() {
-        for other in (0..=255).filter(|b| !b"\t\\".contains(b)) {
-            for length in 0..26 {
-                for end in [&b""[..], b"\t", b"\\\t", b"\t\x08\\]]]]]]]]"] {
-                    let bytes = [&vec![other; length], end].concat();
-                    assert_eq!(length_before(b'\t', b'\\', &bytes), length);
-                }
-            }
         }
     }
 

@@ -45,7 +45,7 @@ impl WorkerShare {
     }
 
     /// Whether the row's hash is this worker's.
-    #[inline]
+    #[inline(always)]
     pub fn takes(&self, row: RowRef<'_>) -> bool {
         self.peers == 1 || row.hash64() % self.peers as u64 == self.index as u64
     }

@@ -2,9 +2,11 @@
 //! the standard library's functions spend most of their time on calls and on alignment.
 
 use std::mem::MaybeUninit;
+use wide::u8x16;
 
 /// A buffer starts with room for a short row. A vector would be reallocated three times to get there.
 const CAPACITY_BYTES_MIN: usize = 64;
+const VECTOR_BYTES: usize = size_of::<u8x16>();
 
 /// As `Vec::extend_from_slice`, without a call of `memcpy` for up to 32 bytes.
 #[inline(always)]
@@ -77,6 +79,60 @@ fn copy_ends<const N: usize>(from: &[u8], to: &mut [MaybeUninit<u8>]) {
     to[last..last + N].write_copy_of_slice(&from[last..last + N]);
 }
 
+/// The offset of the first `a` or `b` at or after `from`, or else the length.
+#[inline(always)]
+pub fn find_either(a: u8, b: u8, bytes: &[u8], from: usize) -> usize {
+    let Some(vector) = bytes.get(from..).and_then(<[u8]>::first_chunk) else {
+        return find_in_tail(a, b, bytes, from);
+    };
+    match matches_in(a, b, *vector) {
+        0 => find_far(a, b, bytes, from + VECTOR_BYTES),
+        matches => from + matches.trailing_zeros() as usize,
+    }
+}
+
+#[inline(never)]
+fn find_far(a: u8, b: u8, bytes: &[u8], mut from: usize) -> usize {
+    for vector in bytes[from..].as_chunks().0 {
+        match matches_in(a, b, *vector) {
+            0 => from += VECTOR_BYTES,
+            matches => return from + matches.trailing_zeros() as usize,
+        }
+    }
+    find_in_tail(a, b, bytes, from)
+}
+
+/// Less than a vector is left, so this reads some earlier bytes, and ignores their matches.
+#[inline]
+fn find_in_tail(a: u8, b: u8, bytes: &[u8], from: usize) -> usize {
+    let (from, length) = (from.min(bytes.len()), bytes.len());
+    let matches = if let Some(last) = bytes.last_chunk() {
+        matches_in(a, b, *last) >> (VECTOR_BYTES - (length - from))
+    } else if let Some((first, last)) = bytes.first_chunk().zip(bytes.last_chunk()) {
+        let (first, last) = (u64::from_le_bytes(*first), u64::from_le_bytes(*last));
+        let ends = matches_in(
+            a,
+            b,
+            (u128::from(first) | u128::from(last) << 64).to_le_bytes(),
+        );
+        (ends & 0xff | ends >> 8 << (length - 8)) >> from
+    } else {
+        return (from..length)
+            .find(|at| bytes[*at] == a || bytes[*at] == b)
+            .unwrap_or(length);
+    };
+    length.min(from + matches.trailing_zeros() as usize)
+}
+
+/// A bit for each byte that is `a` or `b`.
+#[inline(always)]
+fn matches_in(a: u8, b: u8, vector: [u8; VECTOR_BYTES]) -> u32 {
+    let vector = u8x16::new(vector);
+    (vector.cmp_eq(u8x16::splat(a)) | vector.cmp_eq(u8x16::splat(b)))
+        .move_mask()
+        .cast_unsigned()
+}
+
 /// As `str::from_utf8`, but faster for ASCII.
 #[inline]
 pub fn as_text(bytes: &[u8]) -> Option<&str> {
@@ -90,6 +146,24 @@ pub fn as_text(bytes: &[u8]) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_first_of_two_bytes_is_found_from_any_offset() {
+        for length in 0..52 {
+            for (first, second) in (0..=length).flat_map(|a| (0..=length).map(move |b| (a, b))) {
+                let mut bytes = vec![0x80; length + 1];
+                (bytes[first], bytes[second]) = (0, 0xff);
+                for from in 0..length + 3 {
+                    let expected = [first, second].into_iter().filter(|at| *at >= from).min();
+                    assert_eq!(
+                        find_either(0, 0xff, &bytes[..length], from),
+                        expected.unwrap_or(length),
+                        "{bytes:?} from {from}"
+                    );
+                }
+            }
+        }
+    }
 
     #[test]
     fn a_changed_byte_is_found_at_any_position() {

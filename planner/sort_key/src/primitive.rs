@@ -1,6 +1,7 @@
 //! Integers, floats and byte strings.
 
 use crate::tag;
+use repr::short_bytes::find_either;
 use repr::short_bytes::{append, append_tagged};
 use std::borrow::Cow;
 
@@ -88,24 +89,10 @@ pub fn push_bytes(tag: u8, bytes: &[u8], out: &mut Vec<u8>) {
     out.push(TERMINATOR);
 }
 
-/// The number of bytes before the first terminator or escape. It reads a word at a time: subtracting
-/// 2 from each byte sets the high bit of the lowest one that is less, and of no byte below it.
+/// The number of bytes before the first terminator or escape.
 #[inline]
 fn plain_length(bytes: &[u8]) -> usize {
-    const ONES: u64 = u64::from_le_bytes([1; 8]);
-    let (words, rest) = bytes.as_chunks::<8>();
-    for (at, word) in words.iter().enumerate() {
-        let word = u64::from_le_bytes(*word);
-        let found = word.wrapping_sub(2 * ONES) & !word & (ONES << 7);
-        if found != 0 {
-            return 8 * at + found.trailing_zeros() as usize / 8;
-        }
-    }
-    8 * words.len()
-        + rest
-            .iter()
-            .position(|byte| *byte <= ESCAPE)
-            .unwrap_or(rest.len())
+    find_either(TERMINATOR, ESCAPE, bytes, 0)
 }
 
 #[inline(never)]

@@ -34,7 +34,7 @@ pub struct Key(CompactBytes);
 
 impl<'a> KeyRef<'a> {
     /// Appends the key of these columns to `out`.
-    #[inline]
+    #[inline(always)]
     pub fn encode(columns: RowRef<'_>, out: &'a mut Vec<u8>) -> KeyRef<'a> {
         let start = out.len();
         let mut is_decodable = true;

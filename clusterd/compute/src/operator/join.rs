@@ -1,5 +1,6 @@
 //! One stage of a linear join: the changes of two arrangements are matched with each other.
 
+mod cursor;
 mod driver;
 mod pieces;
 mod unread;

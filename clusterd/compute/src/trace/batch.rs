@@ -77,16 +77,27 @@ impl Updates {
         self.ends.push(self.times.len());
     }
 
+    /// Adds so many values, each with this one update.
+    #[inline]
+    fn push_equal(&mut self, values: usize, time: T, diff: WideDiff) {
+        if let Some(repeats) = values.checked_sub(1) {
+            self.push_single(time, diff);
+            self.count += repeats;
+            self.retractions += repeats * usize::from(!diff.is_present());
+            self.ends.push_empty(repeats);
+        }
+    }
+
     /// Adds these values of another batch, with times advanced to `since`. If one has several updates,
     /// which might cancel out, it adds nothing and returns false.
     fn extend_singles(&mut self, other: &Updates, vals: std::ops::Range<usize>, since: T) -> bool {
         let (start, end) = other.bounds(vals.start);
         if end - start == 1 && other.ends.start(vals.end) == end {
-            let (repeats, diff) = (vals.len() - 1, other.diffs[start]);
-            self.push_single(other.times[start].max(since), diff);
-            self.count += repeats;
-            self.retractions += repeats * usize::from(!diff.is_present());
-            self.ends.push_empty(repeats);
+            self.push_equal(
+                vals.len(),
+                other.times[start].max(since),
+                other.diffs[start],
+            );
             return true;
         }
         if vals

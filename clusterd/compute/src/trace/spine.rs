@@ -207,7 +207,10 @@ impl RowSpine {
 
     /// Number of layers that may be merged.
     fn settled(&self) -> usize {
-        let settled = |layer: &Layer| PartialOrder::less_equal(layer.upper(), &self.physical);
+        let Some(physical) = self.physical.first() else {
+            return self.layers.len();
+        };
+        let settled = |layer: &Layer| layer.upper().first().is_some_and(|upper| upper <= physical);
         self.layers
             .iter()
             .rposition(settled)

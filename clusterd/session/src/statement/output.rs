@@ -155,7 +155,7 @@ impl RowSet {
 
     pub fn tag(&self) -> String {
         if self.counted {
-            format!("{} {}", self.tag, self.sent)
+            [self.tag, " ", itoa::Buffer::new().format(self.sent)].concat()
         } else {
             self.tag.to_owned()
         }

@@ -144,6 +144,12 @@ fn decode<'a>(bytes: &'a [u8], see: impl FnOnce(Datum<'a>)) {
         see(Datum::Date(Date(load(&bytes[1..], 4) as i32)));
     } else if tag == tag::TIMESTAMP {
         see(Datum::Timestamp(PgTimestamp(load(&bytes[1..], 8))));
+    } else if tag == tag::TIMESTAMPTZ {
+        see(Datum::TimestampTz(PgTimestamp(load(&bytes[1..], 8))));
+    } else if tag == tag::MZ_TIMESTAMP {
+        see(Datum::MzTimestamp(load(&bytes[1..], 8).cast_unsigned()));
+    } else if tag == tag::NULL {
+        see(Datum::Null);
     } else {
         see(decode_any(RowRef { bytes }));
     }

@@ -1,7 +1,7 @@
 //! Checking bytes that came from outside before they are trusted as a row.
 
-use super::iter::{load, sign_extended};
-use super::pack::{int_bytes, wide_int_bytes};
+use super::iter::sign_extended;
+use super::pack::wide_int_bytes;
 use super::tag;
 use crate::array::ARRAY_DIMS_MAX;
 use crate::error::ReprError;
@@ -14,9 +14,37 @@ const DEPTH_MAX: usize = 32;
 
 /// Checks that the bytes are exactly what a packer would write for some datums.
 pub(super) fn validate(bytes: &[u8]) -> Result<(), ReprError> {
-    Validator { bytes, at: 0 }
-        .datums(bytes.len(), 0)
-        .map(|_| ())
+    let mut validator = Validator { bytes, at: 0 };
+    loop {
+        validator.at = bytes.len() - skip_plain_datums(&bytes[validator.at..]).len();
+        if validator.at == bytes.len() {
+            return Ok(());
+        }
+        validator.datum(bytes.len(), 0)?;
+    }
+}
+
+/// Skips valid datums of the most frequent kinds. [`Validator`] decides about any other.
+#[inline(always)]
+fn skip_plain_datums(mut bytes: &[u8]) -> &[u8] {
+    while let Some(&tag) = bytes.first()
+        && let Some(([_, body @ ..], rest)) =
+            bytes.split_at_checked(tag::WIDTH[usize::from(tag)].into())
+    {
+        let is_valid = match tag {
+            tag::STRING.. => body.is_ascii(),
+            tag::NULL..=tag::INT64_END => is_minimal(body),
+            _ => matches!(
+                tag,
+                tag::FLOAT64 | tag::DATE | tag::TIMESTAMP | tag::TIMESTAMPTZ
+            ),
+        };
+        if !is_valid {
+            break;
+        }
+        bytes = rest;
+    }
+    bytes
 }
 
 /// Whether packed bytes begin with a numeric.
@@ -64,7 +92,9 @@ impl<'a> Validator<'a> {
             tag::BYTES_LONG => {
                 check_long(&datum[5..], usize::from(u8::MAX)).map_err(malformed)?;
             }
-            tag::INT16..=tag::INT64_END => check_minimal(&datum[1..]).map_err(malformed)?,
+            tag::INT16..=tag::INT64_END if !is_minimal(&datum[1..]) => {
+                return Err(malformed("integer is not in its shortest form"));
+            }
             tag::OID..=tag::OID_END if width > 1 && datum[width - 1] == 0 => {
                 return Err(malformed("oid has leading zeros"));
             }
@@ -188,12 +218,10 @@ fn check_long(body: &[u8], short_max: usize) -> Result<(), &'static str> {
     }
 }
 
-fn check_minimal(body: &[u8]) -> Result<(), &'static str> {
-    if int_bytes(load(body, body.len())) == body.len() {
-        Ok(())
-    } else {
-        Err("integer is not in its shortest form")
-    }
+/// Whether the highest byte of an integer does more than extend the sign.
+#[inline(always)]
+fn is_minimal(body: &[u8]) -> bool {
+    !matches!(body, [0] | [.., ..0x80, 0] | [.., 0x80..=0xff, 0xff])
 }
 
 fn check_mantissa(body: &[u8]) -> Result<(), &'static str> {

@@ -8,6 +8,7 @@
 //! This relies on the total order of time: a match is produced when the later of its two changes is
 //! reached.
 
+use super::cursor::{Edit, JoinCursor};
 use super::unread::ReadColumns;
 use crate::data::key::KeyRef;
 use crate::data::rows::RowContainer;
@@ -16,9 +17,7 @@ use crate::operator::outputs::Changes;
 use crate::operator::row_mfp::RowMfp;
 use crate::pace::is_piece_spent;
 use crate::trace::RowBatch;
-use differential_dataflow::trace::cursor::{CursorList, cursor_list};
 use differential_dataflow::trace::implementations::BatchContainer;
-use differential_dataflow::trace::{Cursor, Navigable};
 use repr::{Row, RowPacker, RowRef};
 use std::collections::VecDeque;
 
@@ -33,8 +32,7 @@ const PIECE_EFFORT: usize = 1 << 13;
 /// Keys with at most this many matches are joined in one go: stopping within a key requires a copy
 /// of its rows.
 const MATCHES_AT_ONCE: usize = 1 << 11;
-/// Values of a key that are read in one go.
-const VALUES_AT_ONCE: usize = 1 << 10;
+
 /// Fewer changes than this are not worth consolidating.
 const FEW_CHANGES: usize = 10;
 
@@ -64,54 +62,19 @@ fn piece_is_done(out: &Changes) -> bool {
 
 /// One side of the join: batches, and where in them the walk is.
 struct Side {
-    cursor: CursorList<<RowBatch as Navigable>::Cursor>,
+    cursor: JoinCursor,
     batches: Vec<RowBatch>,
-    /// Times before this one count as this one.
-    meet: T,
 }
 
-/// A change of one of a key's values.
-pub type Edit<'a> = (RowRef<'a>, T, WideDiff);
-
-/// The arguments of [`Side::load`].
-type Loading<'a, 'b> = (
-    &'b mut CursorList<<RowBatch as Navigable>::Cursor>,
-    &'a Vec<RowBatch>,
-    T,
-    &'b mut Vec<Edit<'a>>,
-);
+/// The arguments of [`JoinCursor::load`].
+type Loading<'a, 'b> = (&'b mut JoinCursor, &'a Vec<RowBatch>, &'b mut Vec<Edit<'a>>);
 
 impl Side {
     fn new(batches: Vec<RowBatch>, meet: T) -> Self {
-        let (cursor, batches) = cursor_list(batches);
         Side {
-            cursor,
+            cursor: JoinCursor::new(&batches, meet),
             batches,
-            meet,
         }
-    }
-
-    /// Loads the consolidated changes of some of the key's values; returns whether those were the
-    /// last.
-    fn load<'a>(
-        cursor: &mut CursorList<<RowBatch as Navigable>::Cursor>,
-        batches: &'a Vec<RowBatch>,
-        meet: T,
-        edits: &mut Vec<Edit<'a>>,
-    ) -> bool {
-        edits.clear();
-        for _ in 0..VALUES_AT_ONCE {
-            let Some(value) = cursor.get_val(batches) else {
-                return true;
-            };
-            let start = edits.len();
-            cursor.map_times(batches, |time, diff| {
-                edits.push((value, (*time).max(meet), *diff));
-            });
-            consolidate_from(edits, start);
-            cursor.step_val(batches);
-        }
-        !cursor.val_valid(batches)
     }
 
     /// Loads the first changes of a key from the fresh side and then from the other; returns
@@ -122,39 +85,18 @@ impl Side {
         read: &ReadColumns,
         effort: &mut usize,
     ) -> bool {
-        let (cursor, batches, meet, edits) = fresh;
-        let fresh_ends = Side::load(cursor, batches, meet, edits);
+        let (cursor, batches, edits) = fresh;
+        let fresh_ends = cursor.load(batches, edits);
         let loaded = edits.len();
         read.consolidate(edits);
         *effort += KEY_EFFORT * (loaded - edits.len());
         let is_unchanged = fresh_ends && edits.is_empty();
-        let (cursor, batches, meet, edits) = other;
+        let (cursor, batches, edits) = other;
         if is_unchanged {
             edits.clear();
             return true;
         }
-        Side::load(cursor, batches, meet, edits) && fresh_ends
-    }
-}
-
-/// Consolidates the changes of one value, which start at `start`.
-fn consolidate_from(edits: &mut Vec<Edit<'_>>, start: usize) {
-    if edits.len() - start > 1 {
-        edits[start..].sort_unstable_by_key(|(_, time, _)| *time);
-        let mut kept = start;
-        for i in start + 1..edits.len() {
-            if edits[kept].1 == edits[i].1 {
-                let diff = edits[i].2;
-                edits[kept].2 += diff;
-            } else {
-                kept += usize::from(edits[kept].2 != WideDiff::ZERO);
-                edits[kept] = edits[i];
-            }
-        }
-        edits.truncate(kept + 1);
-    }
-    if edits.len() > start && edits[edits.len() - 1].2 == WideDiff::ZERO {
-        edits.pop();
+        cursor.load(batches, edits) && fresh_ends
     }
 }
 
@@ -205,10 +147,8 @@ impl Walk {
         loop {
             if let Some(crossing) = &mut self.crossing {
                 if !crossing.is_loaded {
-                    let left_ends =
-                        Side::load(&mut left.cursor, &left.batches, left.meet, &mut lefts);
-                    let right_ends =
-                        Side::load(&mut right.cursor, &right.batches, right.meet, &mut rights);
+                    let left_ends = left.cursor.load(&left.batches, &mut lefts);
+                    let right_ends = right.cursor.load(&right.batches, &mut rights);
                     crossing.load(&lefts, &rights);
                     out.effort += KEY_EFFORT * (lefts.len() + rights.len());
                     if left_ends && right_ends {
@@ -230,8 +170,8 @@ impl Walk {
                 return self.ready.pop_front();
             }
             let (Some(left_key), Some(right_key)) = (
-                left.cursor.get_key(&left.batches),
-                right.cursor.get_key(&right.batches),
+                left.cursor.key(&left.batches),
+                right.cursor.key(&right.batches),
             ) else {
                 return (out.effort > 0 || !out.is_empty()).then_some(out);
             };
@@ -243,8 +183,8 @@ impl Walk {
                     let key = left_key.decode(&mut self.key);
                     if !(matching.skip_null_keys && super::has_null(key)) {
                         let mut sides = [
-                            (&mut left.cursor, &left.batches, left.meet, &mut lefts),
-                            (&mut right.cursor, &right.batches, right.meet, &mut rights),
+                            (&mut left.cursor, &left.batches, &mut lefts),
+                            (&mut right.cursor, &right.batches, &mut rights),
                         ];
                         let mut read = &matching.left_read;
                         if !self.is_left_fresh {
@@ -268,8 +208,8 @@ impl Walk {
                             ) in pairs.skip(self.matched)
                             {
                                 if is_piece_spent() {
-                                    left.cursor.rewind_vals(&left.batches);
-                                    right.cursor.rewind_vals(&right.batches);
+                                    left.cursor.rewind_values(&left.batches);
+                                    right.cursor.rewind_values(&right.batches);
                                     self.ready.push_back(out);
                                     return self.ready.pop_front();
                                 }

@@ -90,33 +90,18 @@ impl UpdateBuffer {
         by_key.extend(0..keys.len());
         for place in by_key.sort(&keys) {
             let (stretch, key_repeats) = by_key.at(place, &keys);
-            by_value.extend(columns.stretches[stretch].1..columns.stretches[stretch + 1].1);
-            if key_repeats {
-                continue;
-            }
-            let mut has_values = false;
-            for place in by_value.sort(&columns.values) {
-                let (index, repeats) = by_value.at(place, &columns.values);
-                let (time, diff) = columns.changes[index.min(columns.changes.len() - 1)];
-                if repeats || !stash.is_empty() {
-                    match stash.last_mut() {
-                        Some((last, sum)) if *last == time && *sum != -diff => *sum += diff,
-                        Some(_) | None => stash.push((time, diff)),
-                    }
-                    if repeats || !parts.updates.push(&mut stash) {
-                        continue;
-                    }
-                } else {
-                    parts.updates.push_single(time, diff);
+            let indexes = columns.stretches[stretch].1..columns.stretches[stretch + 1].1;
+            let before = parts.vals.len();
+            if indexes.len() == 1 && !key_repeats && by_value.is_empty() {
+                columns.copy_unique(indexes.start, &mut parts);
+            } else {
+                by_value.extend(indexes);
+                if key_repeats {
+                    continue;
                 }
-                // SAFETY: `columns` took these bytes from a row.
-                parts
-                    .vals
-                    .push_ref(unsafe { RowRef::from_bytes_unchecked(columns.values[index]) });
-                has_values = true;
+                columns.copy_sorted(&mut by_value, &mut stash, &mut parts);
             }
-            by_value.clear();
-            if has_values {
+            if parts.vals.len() > before {
                 // SAFETY: `columns` encoded a key there.
                 parts
                     .keys
@@ -124,6 +109,7 @@ impl UpdateBuffer {
                 parts.val_ends.push(parts.vals.len());
             }
         }
+        columns.add_deferred_changes(&mut parts);
         parts.trim();
         SortedBatch::new(parts, description)
     }
@@ -175,6 +161,64 @@ impl UpdateBuffer {
 }
 
 impl Columns<'_> {
+    /// Moves the values of one key to the batch, and consolidates equal ones.
+    #[inline(never)]
+    fn copy_sorted(
+        &self,
+        order: &mut StringOrder,
+        stash: &mut Vec<(T, WideDiff)>,
+        parts: &mut Parts,
+    ) {
+        for place in order.sort(&self.values) {
+            let (index, repeats) = order.at(place, &self.values);
+            if !repeats && stash.is_empty() {
+                self.copy_unique(index, parts);
+                continue;
+            }
+            let (time, diff) = self.change(index);
+            match stash.last_mut() {
+                Some((last, sum)) if *last == time && *sum != -diff => *sum += diff,
+                Some(_) | None => stash.push((time, diff)),
+            }
+            if !repeats {
+                self.add_deferred_changes(parts);
+                if parts.updates.push(stash) {
+                    parts.vals.push_ref(self.value(index));
+                }
+            }
+        }
+        order.clear();
+    }
+
+    /// Copies a value that has one update. If all updates have the same change, adding it is deferred.
+    #[inline(always)]
+    fn copy_unique(&self, index: usize, parts: &mut Parts) {
+        if self.changes.len() > 1 {
+            let (time, diff) = self.change(index);
+            parts.updates.push_single(time, diff);
+        }
+        parts.vals.push_ref(self.value(index));
+    }
+
+    #[inline]
+    fn add_deferred_changes(&self, parts: &mut Parts) {
+        if let [(time, diff)] = self.changes[..] {
+            let deferred = parts.vals.len() - parts.updates.ends.len();
+            parts.updates.push_equal(deferred, time, diff);
+        }
+    }
+
+    #[inline(always)]
+    fn value(&self, index: usize) -> RowRef<'_> {
+        // SAFETY: `columns` took these bytes from a row.
+        unsafe { RowRef::from_bytes_unchecked(self.values[index]) }
+    }
+
+    #[inline(always)]
+    fn change(&self, index: usize) -> (T, WideDiff) {
+        self.changes[index.min(self.changes.len() - 1)]
+    }
+
     /// With room for all updates.
     fn new_parts(&self) -> Parts {
         let extent = Extent {

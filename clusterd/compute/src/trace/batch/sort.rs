@@ -17,6 +17,8 @@ use repr::short_bytes::are_equal;
 use std::ops::Range;
 
 const WORD_BYTES: usize = size_of::<u64>();
+/// Fewer items are quicker to sort by comparisons.
+const RADIX_ITEMS_MIN: usize = 256;
 
 /// Some strings in order. Each is known by its index.
 pub struct StringOrder {
@@ -39,13 +41,21 @@ impl StringOrder {
     }
 
     #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.items.is_empty()
+    }
+
+    #[inline]
     pub fn clear(&mut self) {
         self.items.clear();
     }
 
     #[inline]
     pub fn extend(&mut self, indexes: Range<usize>) {
-        self.items.extend(indexes.map(|index| index as u64));
+        // Most ranges are too short for the vectorized loop of `Vec::extend`.
+        for index in indexes {
+            self.items.push(index as u64);
+        }
     }
 
     /// Returns the places for [`StringOrder::at`].
@@ -85,7 +95,11 @@ impl StringOrder {
             for item in items.iter_mut() {
                 *item = word(string(item), offset) & !mask | *item & mask;
             }
-            items.sort_unstable();
+            if items.len() < RADIX_ITEMS_MIN {
+                items.sort_unstable();
+            } else {
+                radix_sort(items, !mask);
+            }
             for tied in items.chunk_by(|a, b| a ^ b <= mask) {
                 if tied.len() > 1 && string(&tied[0]).len() > offset + digit_bytes {
                     self.unsorted
@@ -94,6 +108,39 @@ impl StringOrder {
                 start += tied.len();
             }
         }
+    }
+}
+
+/// Sorts by the bytes of the mask, with a stable counting sort for each byte that varies, the lowest
+/// first.
+fn radix_sort(items: &mut [u64], mask: u64) {
+    if items.is_sorted() {
+        return;
+    }
+    let varying = items.iter().fold(0, |bits, item| bits | item ^ items[0]) & mask;
+    let mut spare = vec![0; items.len()];
+    let (mut from, mut to, mut is_in_spare) = (items, &mut spare[..], false);
+    for shift in (0..u64::BITS).step_by(8) {
+        let byte = |item: u64| usize::from((item >> shift) as u8);
+        if byte(varying) == 0 {
+            continue;
+        }
+        let (mut places, mut total) = ([0; 256], 0);
+        for item in &*from {
+            places[byte(*item)] += 1;
+        }
+        for place in &mut places {
+            (*place, total) = (total, total + *place);
+        }
+        for item in &*from {
+            let place = &mut places[byte(*item)];
+            to[*place] = *item;
+            *place += 1;
+        }
+        (from, to, is_in_spare) = (to, from, !is_in_spare);
+    }
+    if is_in_spare {
+        to.copy_from_slice(from);
     }
 }
 

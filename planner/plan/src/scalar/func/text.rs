@@ -16,6 +16,7 @@ use super::{EvalResult, FuncDef};
 use crate::effort::wanted;
 use crate::scalar::eval::EvalCtx;
 use repr::case::{lower, lower_char};
+use repr::short_bytes::find_either;
 use repr::{Datum, RowArena, SqlError, SqlState, SqlType};
 use std::collections::HashMap;
 
@@ -333,11 +334,11 @@ fn split_part<'a>(_: &EvalCtx, _: &SqlType, a: &[Datum<'a>], _: &'a RowArena) ->
     let index = n.unsigned_abs() as usize - 1;
     let field = if let (&[byte], 1..) = (delimiter.as_bytes(), n) {
         // A search for a string takes long to set up.
-        let mut starts =
-            std::iter::once(0).chain(memchr::memchr_iter(byte, s.as_bytes()).map(|at| at + 1));
-        starts
-            .nth(index)
-            .map(|start| &s[start..starts.next().map_or(s.len(), |next| next - 1)])
+        let end_of = |start| find_either(byte, byte, s.as_bytes(), start);
+        let next = |start, _| Some(end_of(start) + 1).filter(|next| *next <= s.len());
+        (0..index)
+            .try_fold(0, next)
+            .map(|start| &s[start..end_of(start)])
     } else if n > 0 {
         s.split(delimiter).nth(index)
     } else {
