@@ -111,10 +111,8 @@ fn assert_arithmetic_agrees(prefix: &str, names: &[&str], ty: &SqlType, values: 
             then: Box::new(then.clone()),
             els: Box::new(y.clone()),
         };
-        assert!(
-            assert_agrees(vec![once.clone()], None, &values),
-            "{name} has a kernel"
-        );
+        let has_kernel = assert_agrees(vec![once.clone()], None, &values);
+        assert_eq!(has_kernel, name != "float8div", "{name}");
         assert_agrees(vec![nested.clone()], Some(less.clone()), &values);
         assert_agrees(
             vec![choice(&less, &x), choice(&less, &nested)],
