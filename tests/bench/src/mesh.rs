@@ -31,8 +31,8 @@ pub struct Options {
     rounds: usize,
     #[arg(long, default_value_t = 5)]
     seconds: u64,
-    /// gateway, isolation, idle; all if not given.
-    #[arg(long)]
+    /// The parts to measure; all if not given.
+    #[arg(long, value_delimiter = ',', value_parser = ["gateway", "isolation", "idle"])]
     only: Vec<String>,
 }
 

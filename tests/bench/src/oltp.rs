@@ -31,8 +31,8 @@ pub struct Options {
     /// Length of one run.
     #[arg(long, default_value_t = 8)]
     seconds: u64,
-    /// pgbench, sysbench, balancer; all if not given.
-    #[arg(long)]
+    /// The parts to measure; all if not given.
+    #[arg(long, value_delimiter = ',', value_parser = ["pgbench", "sysbench", "balancer"])]
     only: Vec<String>,
 }
 

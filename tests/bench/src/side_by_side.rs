@@ -34,8 +34,8 @@ pub struct Options {
     /// Length of one pgbench run.
     #[arg(long, default_value_t = 8)]
     seconds: u64,
-    /// select, insert, application, visible; all if not given.
-    #[arg(long)]
+    /// The parts to measure; all if not given.
+    #[arg(long, value_delimiter = ',', value_parser = ["select", "insert", "application", "visible"])]
     only: Vec<String>,
 }
 

@@ -151,7 +151,8 @@ async fn builds(server: CountedServer, sql: &Sql, names: &[&str]) -> Result<(Cou
 }
 
 async fn many_views(server: CountedServer, sql: &Sql) -> Result<(Counts, u64)> {
-    const WRITES: u64 = 8;
+    // The count of one write varies with the time slices that it gets.
+    const WRITES: u64 = 40;
     many::create_names(sql).await?;
     many::create(sql, 0..MANY_VIEWS, MANY_VIEWS).await?;
     let work = async {
