@@ -14,7 +14,8 @@
 //!
 //! Errors: the view and the interpreter must both fail or both answer. PostgreSQL may evaluate in
 //! another order, so a query that can fail at all counts as agreeing with it when either side
-//! fails.
+//! fails. The server's own choice skips rows that a join does not need, and their errors. So it may
+//! answer where the interpreter divides by zero, but only if PostgreSQL gives the same answer.
 
 mod dice;
 mod document;
@@ -56,6 +57,7 @@ const EXECUTIONS: [&str; 2] = ["auto", "dataflow"];
 const TAIL_BYTES: usize = 1 << 10;
 /// A statement that takes longer has hung.
 const STATEMENT_TIMEOUT: &str = "60s";
+const DIVISION_BY_ZERO: &str = "22012";
 
 #[derive(Args)]
 pub struct Options {
@@ -582,6 +584,15 @@ impl Sides {
         }
         for execution in executions {
             let other = self.one_shot(&query.sql, execution, query.access).await?;
+            if *execution == "auto"
+                && query.risky
+                && interpreted
+                    .as_ref()
+                    .is_err_and(|state| state == DIVISION_BY_ZERO)
+                && self.is_answer_of_reference(query, &other).await?
+            {
+                continue;
+            }
             let name = format!("one-shot {execution}");
             if let Some(text) = differ(&name, &other, "one-shot interpreter", &interpreted)
                 .or_else(|| disordered(query, &other, &interpreted))
@@ -608,6 +619,16 @@ impl Sides {
             differ("the interpreter", &interpreted, "PostgreSQL", &right)
                 .or_else(|| disordered(query, &interpreted, &right)),
         )
+    }
+
+    /// Whether the outcome is no error, and there is a PostgreSQL that returns the same.
+    async fn is_answer_of_reference(&self, query: &Query, outcome: &Outcome) -> Result<bool> {
+        let (Some(reference), Ok(answer)) = (&self.reference, outcome) else {
+            return Ok(false);
+        };
+        let right = ask(reference, &standard::text(&query.sql)).await?;
+        Ok(disordered(query, outcome, &right).is_none()
+            && right.is_ok_and(|right| answer.difference(&right).is_none()))
     }
 
     async fn one_shot(&self, query: &str, execution: &str, access: AccessPath) -> Result<Outcome> {
