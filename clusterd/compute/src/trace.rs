@@ -9,6 +9,7 @@ pub mod batch;
 pub mod batcher;
 pub mod budget;
 pub mod chunks;
+pub mod cursor;
 pub mod exert;
 pub mod files;
 pub mod footprint;

@@ -28,10 +28,10 @@ use crate::pace::{SchedulerHandle, Slice, Stall};
 use crate::trace::batch::SortedCursor;
 use crate::trace::batcher::Batcher;
 use crate::trace::chunks::ChunkPairs;
+use crate::trace::cursor::MergingCursor;
 use crate::trace::footprint::Footprint;
 use crate::trace::resources::Resources;
 use crate::trace::{RowBatch, RowTrace, batches_of};
-use differential_dataflow::trace::cursor::{CursorList, cursor_list};
 use differential_dataflow::trace::{Cursor, Navigable, TraceReader};
 use repr::RowPacker;
 use std::rc::Rc;
@@ -218,7 +218,7 @@ struct Walk {
     changes: RowBatch,
     change: SortedCursor,
     batches: Vec<RowBatch>,
-    cursor: CursorList<SortedCursor>,
+    cursor: MergingCursor,
     /// Whether both cursors are at the same key.
     is_at_key: bool,
     /// The times and differences of the current change that are still to be joined, the next one last.
@@ -230,7 +230,8 @@ impl Walk {
         let changes = changes
             .pop()
             .expect("the chunks of one batch are single batches");
-        let (cursor, batches) = cursor_list(batches);
+        let mut cursor = MergingCursor::new(&batches);
+        cursor.open_next(&batches);
         Walk {
             change: changes.cursor(),
             changes,
@@ -242,7 +243,7 @@ impl Walk {
     }
 
     fn is_done(&self) -> bool {
-        !self.change.key_valid(&self.changes) || !self.cursor.key_valid(&self.batches)
+        !self.change.key_valid(&self.changes) || !self.cursor.has_values()
     }
 
     /// Produces some matches; returns their approximate number.
@@ -260,8 +261,10 @@ impl Walk {
             } = self;
             if !*is_at_key {
                 let key = change.key(changes);
-                cursor.seek_key(batches, key);
-                match cursor.get_key(batches) {
+                if cursor.key(batches) < Some(key) {
+                    cursor.open_from(batches, key);
+                }
+                match cursor.key(batches) {
                     Some(found) if found == key => {
                         key.decode(&mut matching.key);
                         *is_at_key = true;
@@ -280,12 +283,12 @@ impl Walk {
         effort
     }
 
-    /// Joins the current update with the current value; returns the effort for a wide row.
+    /// Joins the current update with the next value; returns the effort for a wide row.
     fn match_value(&mut self, matching: &mut Matching, out: &mut Changes) -> usize {
         let ((time, diff), mut sum) = (self.updates[self.updates.len() - 1], WideDiff::ZERO);
-        self.cursor.map_times(&self.batches, |theirs, count| {
-            if matching.ties.sees((*theirs).max(matching.advance), time) {
-                sum += *count;
+        let value = self.cursor.take_value(&self.batches, |_, theirs, count| {
+            if matching.ties.sees(theirs.max(matching.advance), time) {
+                sum += count;
             }
         });
         if sum == WideDiff::ZERO {
@@ -294,18 +297,17 @@ impl Walk {
         let parts = [
             matching.key.as_row_ref(),
             self.change.val(&self.changes),
-            self.cursor.val(&self.batches),
+            value,
         ];
         matching.closure.apply(&parts, time, sum * diff, out) / BYTES_PER_MATCH
     }
 
-    /// Moves to the next value of the arrangement, or else to the next update, change or key.
+    /// After the last value of the arrangement's key, moves to the next update, change or key.
     fn step(&mut self) {
-        self.cursor.step_val(&self.batches);
-        if self.cursor.val_valid(&self.batches) {
+        if self.cursor.has_values() {
             return;
         }
-        self.cursor.rewind_vals(&self.batches);
+        self.cursor.rewind_values(&self.batches);
         self.updates.pop();
         if self.updates.is_empty() {
             self.change.step_val(&self.changes);

@@ -1,8 +1,8 @@
 //! One stage of a linear join: the changes of two arrangements are matched with each other.
 
-mod cursor;
 mod driver;
 mod pieces;
+mod side;
 mod unread;
 
 use crate::data::types::*;

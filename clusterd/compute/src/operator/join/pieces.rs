@@ -8,7 +8,7 @@
 //! This relies on the total order of time: a match is produced when the later of its two changes is
 //! reached.
 
-use super::cursor::{Edit, JoinCursor};
+use super::side::{Edit, Side, SideReader};
 use super::unread::ReadColumns;
 use crate::data::key::KeyRef;
 use crate::data::rows::RowContainer;
@@ -60,44 +60,23 @@ fn piece_is_done(out: &Changes) -> bool {
     out.ends_piece() || out.effort >= PIECE_EFFORT
 }
 
-/// One side of the join: batches, and where in them the walk is.
-struct Side {
-    cursor: JoinCursor,
-    batches: Vec<RowBatch>,
-}
-
-/// The arguments of [`JoinCursor::load`].
-type Loading<'a, 'b> = (&'b mut JoinCursor, &'a Vec<RowBatch>, &'b mut Vec<Edit<'a>>);
-
-impl Side {
-    fn new(batches: Vec<RowBatch>, meet: T) -> Self {
-        Side {
-            cursor: JoinCursor::new(&batches, meet),
-            batches,
-        }
+/// Loads the first changes of a key from the fresh side and then from the other; returns
+/// whether those were all. If the fresh changes cancel in the columns that are read, the other
+/// side is left empty: it may have millions of values.
+fn load_both<'a>(
+    [(fresh, fresh_edits), (other, other_edits)]: [(&mut SideReader<'a>, &mut Vec<Edit<'a>>); 2],
+    read: &ReadColumns,
+    effort: &mut usize,
+) -> bool {
+    let fresh_ends = fresh.load(fresh_edits);
+    let loaded = fresh_edits.len();
+    read.consolidate(fresh_edits);
+    *effort += KEY_EFFORT * (loaded - fresh_edits.len());
+    if fresh_ends && fresh_edits.is_empty() {
+        other_edits.clear();
+        return true;
     }
-
-    /// Loads the first changes of a key from the fresh side and then from the other; returns
-    /// whether those were all. If the fresh changes cancel in the columns that are read, the other
-    /// side is left empty: it may have millions of values.
-    fn load_both(
-        [fresh, other]: [Loading<'_, '_>; 2],
-        read: &ReadColumns,
-        effort: &mut usize,
-    ) -> bool {
-        let (cursor, batches, edits) = fresh;
-        let fresh_ends = cursor.load(batches, edits);
-        let loaded = edits.len();
-        read.consolidate(edits);
-        *effort += KEY_EFFORT * (loaded - edits.len());
-        let is_unchanged = fresh_ends && edits.is_empty();
-        let (cursor, batches, edits) = other;
-        if is_unchanged {
-            edits.clear();
-            return true;
-        }
-        cursor.load(batches, edits) && fresh_ends
-    }
+    other.load(other_edits) && fresh_ends
 }
 
 /// The rest of a join of two lists of batches.
@@ -142,19 +121,19 @@ impl Walk {
             return Some(piece);
         }
         let mut out = Changes::default();
-        let (left, right) = (&mut self.left, &mut self.right);
+        let (mut left, mut right) = (self.left.reader(), self.right.reader());
         let (mut lefts, mut rights) = (vec![], vec![]);
         loop {
             if let Some(crossing) = &mut self.crossing {
                 if !crossing.is_loaded {
-                    let left_ends = left.cursor.load(&left.batches, &mut lefts);
-                    let right_ends = right.cursor.load(&right.batches, &mut rights);
+                    let left_ends = left.load(&mut lefts);
+                    let right_ends = right.load(&mut rights);
                     crossing.load(&lefts, &rights);
                     out.effort += KEY_EFFORT * (lefts.len() + rights.len());
                     if left_ends && right_ends {
                         crossing.begin();
-                        left.cursor.step_key(&left.batches);
-                        right.cursor.step_key(&right.batches);
+                        left.step_key();
+                        right.step_key();
                     } else if piece_is_done(&out) {
                         return Some(out);
                     }
@@ -169,31 +148,25 @@ impl Walk {
                 self.ready.push_back(out);
                 return self.ready.pop_front();
             }
-            let (Some(left_key), Some(right_key)) = (
-                left.cursor.key(&left.batches),
-                right.cursor.key(&right.batches),
-            ) else {
+            let (Some(left_key), Some(right_key)) = (left.key(), right.key()) else {
                 return (out.effort > 0 || !out.is_empty()).then_some(out);
             };
             out.effort += KEY_EFFORT;
             match left_key.cmp(&right_key) {
-                std::cmp::Ordering::Less => left.cursor.seek_key(&left.batches, right_key),
-                std::cmp::Ordering::Greater => right.cursor.seek_key(&right.batches, left_key),
+                std::cmp::Ordering::Less => left.seek_key(right_key),
+                std::cmp::Ordering::Greater => right.seek_key(left_key),
                 std::cmp::Ordering::Equal => {
                     let key = left_key.decode(&mut self.key);
                     if !(matching.skip_null_keys && super::has_null(key)) {
-                        let mut sides = [
-                            (&mut left.cursor, &left.batches, &mut lefts),
-                            (&mut right.cursor, &right.batches, &mut rights),
-                        ];
+                        let mut sides = [(&mut left, &mut lefts), (&mut right, &mut rights)];
                         let mut read = &matching.left_read;
                         if !self.is_left_fresh {
                             sides.reverse();
                             read = &matching.right_read;
                         }
-                        if !Side::load_both(sides, read, &mut out.effort) {
+                        if !load_both(sides, read, &mut out.effort) {
                             let mut crossing =
-                                CrossProduct::new(key, left_key, &left.batches, &right.batches);
+                                CrossProduct::new(key, left_key, left.batches(), right.batches());
                             crossing.load(&lefts, &rights);
                             self.crossing = Some(crossing);
                             continue;
@@ -208,8 +181,8 @@ impl Walk {
                             ) in pairs.skip(self.matched)
                             {
                                 if is_piece_spent() {
-                                    left.cursor.rewind_values(&left.batches);
-                                    right.cursor.rewind_values(&right.batches);
+                                    left.rewind_values();
+                                    right.rewind_values();
                                     self.ready.push_back(out);
                                     return self.ready.pop_front();
                                 }
@@ -234,8 +207,8 @@ impl Walk {
                             self.crossing = Some(crossing);
                         }
                     }
-                    left.cursor.step_key(&left.batches);
-                    right.cursor.step_key(&right.batches);
+                    left.step_key();
+                    right.step_key();
                 }
             }
         }

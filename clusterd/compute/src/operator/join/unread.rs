@@ -12,7 +12,7 @@
 //! after:   (b, 1) +1 at 5
 //! ```
 
-use super::cursor::Edit;
+use super::side::Edit;
 use crate::data::types::WideDiff;
 use plan::lir::KeyValPermutation;
 use repr::RowRef;
