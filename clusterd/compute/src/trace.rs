@@ -14,6 +14,7 @@ pub mod exert;
 pub mod files;
 pub mod footprint;
 mod form;
+mod job_queue;
 pub mod key_reader;
 pub mod merged;
 pub mod registry;

@@ -8,6 +8,7 @@
 //! them to free memory, so small views stay in memory beside a large one.
 
 use super::files::DataflowFiles;
+use super::job_queue::{JobKind, JobQueue, Task};
 use crate::sync::lock;
 use parts::Store;
 use std::cell::{Cell, RefCell};
@@ -26,6 +27,8 @@ const RUN_PART: usize = 16;
 const RUN_BYTES_MAX: usize = 128 << 20;
 /// State is loaded again only into this fraction of the allowance, so that it is not soon written anew.
 const LOADED_PART: usize = 2;
+/// Each kind of job gets a thread for each worker, and these for the jobs that wait for the disk.
+const SPARE_THREADS: usize = 3;
 
 /// The files of a node's dataflows, and the memory that they may use before they write any.
 pub struct ViewStorage {
@@ -34,6 +37,7 @@ pub struct ViewStorage {
     budget_bytes: AtomicUsize,
     used_bytes: AtomicUsize,
     workers: AtomicUsize,
+    queues: [JobQueue; JobKind::COUNT],
 }
 
 impl ViewStorage {
@@ -44,6 +48,7 @@ impl ViewStorage {
             budget_bytes: AtomicUsize::new(budget_bytes.unwrap_or(usize::MAX)),
             used_bytes: AtomicUsize::new(0),
             workers: AtomicUsize::new(0),
+            queues: Default::default(),
         })
     }
 
@@ -134,6 +139,14 @@ impl WorkerBudget {
             Arc::clone(&self.storage.store),
             Arc::clone(&self.has_failure),
         ))
+    }
+
+    /// Has another thread run the task.
+    pub(super) fn spawn(&self, kind: JobKind, task: Task) {
+        let threads_max = self.storage.workers.load(Relaxed) + SPARE_THREADS;
+        if let Some(thread) = self.storage.queues[kind as usize].push(task, threads_max) {
+            self.storage.store.spawn(thread);
+        }
     }
 
     pub(super) fn pause(&self, dataflow: usize) -> PauseGuard {

@@ -5,6 +5,7 @@
 //! updates of its values. A key may continue in the next chunk, so no key has to fit into memory.
 
 use super::batch::{BatchBuilder, span};
+use super::job_queue::JobKind;
 use super::merged::MergedRows;
 use super::resources::{Job, Resources};
 use super::{RowBatch, TraceBatch};
@@ -123,7 +124,7 @@ pub struct ChunkReader {
 
 impl ChunkReader {
     fn start(mut self: Box<Self>, resources: &Resources) -> Chunks {
-        let job = resources.spawn(move |store| {
+        let job = resources.spawn(JobKind::Read, move |store| {
             let mut chunk = BatchBuilder::default();
             let read = self.read(self.blocks * store.sizes().block_bytes, &mut chunk);
             let has_more = if fault_injection::is("h100") {

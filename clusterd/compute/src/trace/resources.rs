@@ -3,6 +3,7 @@
 use super::TraceBatch;
 use super::budget::{Account, PauseGuard};
 use super::footprint::Footprint;
+use super::job_queue::JobKind;
 use super::registry::{CapturedTrace, TraceProgress};
 use crate::data::types::ScopeT;
 use crate::pace::Stall;
@@ -99,8 +100,9 @@ impl Resources {
     }
 
     /// Runs work with the dataflow's files, and then activates the operator.
-    pub fn spawn<R: Send + 'static>(
+    pub(super) fn spawn<R: Send + 'static>(
         &self,
+        kind: JobKind,
         work: impl FnOnce(&Arc<dyn Store>) -> Result<R, SqlError> + Send + 'static,
     ) -> Job<R> {
         let both = self.footprint.files().zip(self.operator.as_ref());
@@ -108,15 +110,19 @@ impl Resources {
         let (files, waker) = (Arc::clone(store), Arc::clone(&operator.waker));
         let job = Job(Arc::default());
         let slot = Arc::clone(&job.0);
-        store.spawn(Box::new(move || {
-            let store: Arc<dyn Store> = files.clone();
-            match plan::guarded(|| work(&store)) {
-                Ok(result) => *lock(&slot) = Some(result),
-                Err(error) => files.fail(error),
-            }
-            // The worker may have ended.
-            let _ = waker.activate();
-        }));
+        let budget = self.footprint.budget().expect("files come with a budget");
+        budget.spawn(
+            kind,
+            Box::new(move || {
+                let store: Arc<dyn Store> = files.clone();
+                match plan::guarded(|| work(&store)) {
+                    Ok(result) => *lock(&slot) = Some(result),
+                    Err(error) => files.fail(error),
+                }
+                // The worker may have ended.
+                let _ = waker.activate();
+            }),
+        );
         job
     }
 }

@@ -4,6 +4,7 @@ use crate::data::types::{T, Update, Updates};
 use crate::pace::{Slice, Stall};
 use crate::trace::batch::{NewCombiner, RunMerger, SortedBatch, UpdateBuffer, span};
 use crate::trace::budget::Usage;
+use crate::trace::job_queue::JobKind;
 use crate::trace::resources::{Job, Resources};
 use crate::trace::{RowBatch, TraceBatch, stored};
 use differential_dataflow::trace::{BatchReader, Description};
@@ -154,7 +155,9 @@ impl Runs {
                 .map(RowBatch::new)
                 .map(TraceBatch::Memory),
         );
-        let job = resources.spawn(|store| stored::write(store, runs, description));
+        let job = resources.spawn(JobKind::rewriting(&runs), |store| {
+            stored::write(store, runs, description)
+        });
         self.writes.push((job, bytes));
     }
 

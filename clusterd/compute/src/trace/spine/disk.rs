@@ -7,6 +7,7 @@
 use crate::data::types::T;
 use crate::pace;
 use crate::trace::budget::Account;
+use crate::trace::job_queue::JobKind;
 use crate::trace::resources::{Job, Resources};
 use crate::trace::{TraceBatch, stored};
 use differential_dataflow::trace::{BatchReader, Description};
@@ -149,7 +150,9 @@ impl DiskLayers {
                 let description = describe(&batches, since);
                 self.loading = Some(
                     self.resources
-                        .spawn(move |_| stored::load(&batches, description)),
+                        .spawn(JobKind::rewriting(&batches), move |_| {
+                            stored::load(&batches, description)
+                        }),
                 );
             }
         }
@@ -158,10 +161,9 @@ impl DiskLayers {
 
     fn write(&mut self, batches: Vec<TraceBatch>, since: &Antichain<T>) {
         let (inputs, description) = (batches.clone(), describe(&batches, since));
-        let job = Some(
-            self.resources
-                .spawn(|store| stored::write(store, inputs, description)),
-        );
+        let job = Some(self.resources.spawn(JobKind::rewriting(&batches), |store| {
+            stored::write(store, inputs, description)
+        }));
         self.layers.push(Layer { batches, job });
     }
 
