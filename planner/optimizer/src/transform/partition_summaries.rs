@@ -13,11 +13,11 @@
 //!
 //! Each *summary* has exactly one row for each partition, and NULL keys match, so the join neither
 //! drops nor repeats a row. It is placed above all windows of a SELECT, so that their order does
-//! not matter.
+//! not matter, and above a TopK within each partition, for which the value decides no order.
 //!
 //! It does not apply to aggregates whose result depends on the order of the rows.
 
-use crate::mir_mfp::{MirMfp, select};
+use crate::mir_mfp::{MirMfp, below_block, select};
 use crate::transform::facts::equal_is_identical;
 use crate::transform::inline_lets::{bind, get_local, unused_local};
 use crate::transform::join_fusion::join;
@@ -47,8 +47,7 @@ fn rewrite(mir: &mut Mir, next: &mut u64) {
             node = node.children_mut().remove(0);
         }
         rewrite(node, next);
-    } else if matches!(mir, Mir::Window { .. })
-        && let Some(stack) = Stack::of(mir, *next)
+    } else if let Some(stack) = Stack::of(mir, *next).or_else(|| Stack::with_top_k(mir, *next))
         && (1..=SUMMARIES_MAX).contains(&stack.summaries.len())
     {
         let (local, mut base) = (*next, stack.base.clone());
@@ -148,6 +147,64 @@ impl Stack {
             .iter_mut()
             .for_each(|f| f.permute(&|c| stack.in_rows(c)));
         stack.push_window(partition_key, order_key, functions);
+        Some(stack)
+    }
+
+    /// A TopK on windows, if each of its groups has one row of each summary.
+    fn with_top_k(top_k: &Mir, local: u64) -> Option<Stack> {
+        let Mir::TopK {
+            input,
+            group_key,
+            order_key,
+            limit,
+            offset,
+        } = top_k
+        else {
+            return None;
+        };
+        let stack = Stack::of(below_block(input), local)?;
+        let (block, _) = MirMfp::extract((**input).clone());
+        let reads_rows = |e: &ScalarExpr| {
+            e.support()
+                .iter()
+                .all(|c| matches!(stack.columns[*c], Place::Row(_)))
+        };
+        let can_pass = |c: usize| {
+            let is_key = group_key.contains(&c) || order_key.iter().any(|term| term.column == c);
+            block
+                .output(c)
+                .is_some_and(|e| reads_rows(&e) || e.as_column().is_some() && !is_key)
+        };
+        if !block.predicates.is_empty()
+            || !(0..block.projection.len()).all(can_pass)
+            || !limit.as_ref()?.support().is_empty()
+        {
+            return None;
+        }
+        let mut stack = stack.through(&block)?;
+        let group_key = Vec::from_iter(group_key.iter().map(|c| stack.in_rows(*c)));
+        if stack
+            .summaries
+            .iter()
+            .flat_map(|summary| &summary.key)
+            .any(|c| !group_key.contains(c))
+        {
+            return None;
+        }
+        let order_key = order_key
+            .iter()
+            .map(|term| ColumnOrder {
+                column: stack.in_rows(term.column),
+                ..*term
+            })
+            .collect();
+        stack.rows = Mir::TopK {
+            input: boxed(stack.rows),
+            group_key,
+            order_key,
+            limit: limit.clone(),
+            offset: *offset,
+        };
         Some(stack)
     }
 

@@ -16,10 +16,11 @@
 //!
 //! It does not pay if a side is unique in the join's key, because there are few pairs then.
 
+use super::equivalences::{input_of, offsets};
 use crate::mir_mfp::{MirMfp, below_block, select};
 use crate::transform::comparisons::with_conjuncts;
 use crate::transform::cse::node_count;
-use crate::transform::facts::is_negated;
+use crate::transform::facts::{equal_is_identical, is_negated};
 use crate::transform::inline_lets::{bind, count_uses, is_local, unique_locals};
 use crate::transform::join_cut::UnsplitJoin;
 use crate::transform::rewrite_outside_recursions;
@@ -62,7 +63,43 @@ fn rewrite(node: &Mir, joins: Joins) -> Option<Mir> {
     if !is_joined || count_uses(body, *id) != 2 || node_count(value) > NODES_MAX {
         return None;
     }
-    let mut body = (**body).clone();
+    let inputs = 0..below_block(value).children().len();
+    let mut spellings = std::iter::once((**value).clone())
+        .chain(inputs.filter_map(|input| with_columns_of(value, input)));
+    spellings.find_map(|pairs| with_one_reader(*id, pairs, (**body).clone(), joins))
+}
+
+/// The same pairs, with a column of this input in place of each that the join equates with one. `None` if
+/// that changes nothing.
+fn with_columns_of(pairs: &Mir, input: usize) -> Option<Mir> {
+    let (mut block, join) = MirMfp::extract(pairs.clone());
+    let Mir::Join {
+        inputs,
+        equivalences,
+        ..
+    } = &join
+    else {
+        return None;
+    };
+    let (starts, types, before) = (offsets(inputs), join.types(), block.projection.clone());
+    for class in equivalences {
+        let columns = || class.iter().filter_map(ScalarExpr::as_column);
+        let Some(own) =
+            columns().find(|c| input_of(&starts, *c) == input && equal_is_identical(&types[*c].ty))
+        else {
+            continue;
+        };
+        for column in &mut block.projection {
+            if columns().any(|c| c == *column && types[c].ty == types[own].ty) {
+                *column = own;
+            }
+        }
+    }
+    (block.projection != before).then(|| block.into_mir(join))
+}
+
+/// The binding of the pairs, if the subquery's keys can be computed without them.
+fn with_one_reader(id: u64, value: Mir, mut body: Mir, joins: Joins) -> Option<Mir> {
     rewrite_outside_recursions(&mut body, &mut |node| {
         let Mir::Reduce {
             input,
@@ -72,12 +109,10 @@ fn rewrite(node: &Mir, joins: Joins) -> Option<Mir> {
         else {
             return None;
         };
-        if !aggregates.is_empty() || !reads_pairs(input) {
+        if !aggregates.is_empty() || !is_local(below_block(input), id) {
             return None;
         }
-        let pairs = MirMfp::extract((**input).clone())
-            .0
-            .into_mir((**value).clone());
+        let pairs = MirMfp::extract((**input).clone()).0.into_mir(value.clone());
         Some(Mir::Reduce {
             input: boxed(with_fewer_duplicates(
                 select(pairs, group_key.clone()),
@@ -87,7 +122,7 @@ fn rewrite(node: &Mir, joins: Joins) -> Option<Mir> {
             aggregates: vec![],
         })
     });
-    (count_uses(&body, *id) == 1).then(|| bind(vec![(*id, (**value).clone())], body))
+    (count_uses(&body, id) == 1).then(|| bind(vec![(id, value)], body))
 }
 
 /// The same distinct rows, if they come from one side of a join that multiplies them.

@@ -54,6 +54,19 @@ pub const FORMS: &[View] = &[
         "select distinct on (device) device, val from events order by device, ts desc",
     ),
     view(
+        "latest_and_count_join",
+        EVENT,
+        "select id, n from (select distinct on (device) device, id from events order by device, ts \
+         desc) e join (select device, count(*) n from events group by 1) c using (device)",
+    ),
+    view(
+        "latest_and_count",
+        EVENT,
+        "select id, n from (select id, row_number() over (partition by device order by ts desc) r, \
+         count(*) over (partition by device) n from events) e where r = 1",
+    )
+    .same_as("latest_and_count_join"),
+    view(
         "distinct_first_value",
         EVENT,
         "select distinct device, first_value(val) over (partition by device order by ts desc) val \
@@ -118,6 +131,13 @@ pub const FORMS: &[View] = &[
         QUOTE,
         "select t.id, q.price from trades t join quotes q on q.sym = t.sym and q.ts = (select \
          max(ts) from quotes where sym = t.sym and ts <= t.ts)",
+    )
+    .same_as("asof_keyword"),
+    view(
+        "asof_max_other_side",
+        QUOTE,
+        "select t.id, q.price from trades t join quotes q on q.sym = t.sym and q.ts = (select \
+         max(ts) from quotes where sym = q.sym and ts <= t.ts)",
     )
     .same_as("asof_keyword"),
     view(
