@@ -106,7 +106,8 @@ impl UsedLibraries {
             | TableFunc::Once { .. }
             | TableFunc::ExpandArray { .. }
             | TableFunc::OptionsToTable
-            | TableFunc::AclExplode => {}
+            | TableFunc::AclExplode
+            | TableFunc::Periods => {}
         }
     }
 }

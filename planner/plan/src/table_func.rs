@@ -10,6 +10,7 @@ use repr::{
     Datum, Decimal, Diff, Interval, PgTimestamp, Row, RowArena, SqlError, SqlState, SqlType,
     TimeError, TimeZone,
 };
+use repr::{RowPacker, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 
@@ -67,6 +68,9 @@ pub enum TableFunc {
     Json(JsonRows),
     /// `regexp_matches(text, pattern [, flags])`: the groups of each match, a text array.
     RegexGroups,
+    /// The periods into which its arguments divide the logical time: start and exclusive end. All are of the type
+    /// mz_timestamp. NULLs are ignored. SQL has no name for it, and it needs level 3.
+    Periods,
 }
 
 /// The rows of one call: the columns that the function adds, and how often each row occurs.
@@ -87,7 +91,7 @@ impl TableFunc {
             | TableFunc::RegexpMatches
             | TableFunc::RegexGroups
             | TableFunc::Record { .. } => 1,
-            TableFunc::ExpandArray { .. } | TableFunc::OptionsToTable => 2,
+            TableFunc::ExpandArray { .. } | TableFunc::OptionsToTable | TableFunc::Periods => 2,
             TableFunc::AclExplode => 4,
             TableFunc::Json(rows) => rows.arity(),
             TableFunc::Once { width } => *width,
@@ -98,7 +102,7 @@ impl TableFunc {
         }
     }
 
-    /// Whether every release knows the function. Newer functions are used from level 1 on.
+    /// Whether every release knows the function. Newer functions need at least level 1.
     pub fn is_of_level_0(&self) -> bool {
         match self {
             TableFunc::GenerateSeriesInt32
@@ -117,7 +121,8 @@ impl TableFunc {
             | TableFunc::OptionsToTable
             | TableFunc::AclExplode
             | TableFunc::Json(_)
-            | TableFunc::RegexGroups => false,
+            | TableFunc::RegexGroups
+            | TableFunc::Periods => false,
         }
     }
 
@@ -145,19 +150,21 @@ impl TableFunc {
             | TableFunc::ExpandArray { .. }
             | TableFunc::OptionsToTable
             | TableFunc::Json(_)
-            | TableFunc::RegexGroups => false,
+            | TableFunc::RegexGroups
+            | TableFunc::Periods => false,
         }
     }
 
     /// Whether there are no rows if an argument is NULL.
     fn is_strict(&self) -> bool {
-        // The functions in these look at their own arguments, and JSON's have rules of their own.
+        // The functions in these look at their own arguments, and the others have rules of their own.
         !matches!(
             self,
             TableFunc::Once { .. }
                 | TableFunc::InStep { .. }
                 | TableFunc::Record { .. }
                 | TableFunc::Json(_)
+                | TableFunc::Periods
         )
     }
 
@@ -279,8 +286,27 @@ impl TableFunc {
                 Box::new(rows.into_iter())
             }
             TableFunc::AclExplode => acl::exploded(ctx, args[0])?,
+            TableFunc::Periods => Box::new(periods(args)),
         })
     }
+}
+
+fn periods(args: &[Datum<'_>]) -> impl Iterator<Item = (Row, Diff)> + use<> {
+    let mut ends = Vec::with_capacity(args.len() + 1);
+    for boundary in args {
+        if let Datum::MzTimestamp(time @ 1..) = boundary {
+            ends.push(*time);
+        }
+    }
+    ends.push(Timestamp::MAX);
+    ends.sort_unstable();
+    ends.dedup();
+    let (mut start, mut packer) = (0, RowPacker::new());
+    ends.into_iter().map(move |end| {
+        packer.push_inline(&Datum::MzTimestamp(std::mem::replace(&mut start, end)));
+        packer.push_inline(&Datum::MzTimestamp(end));
+        (packer.finish_row(), 1)
+    })
 }
 
 fn zero_step() -> SqlError {

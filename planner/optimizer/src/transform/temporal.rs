@@ -16,8 +16,7 @@
 //! ```text
 //! Filter mz_now() < a OR mz_now() >= b   ->   Filter start < a OR start >= b,
 //!                                                    mz_now() >= start, mz_now() < end
-//!                                               Map end = the next boundary after start
-//!                                                 FlatMap start in distinct (0, a, b)
+//!                                               FlatMap (start, end) in periods(a, b)
 //! ```
 //!
 //! Columns, keys and arguments of aggregates are treated alike. The row is present in all periods,
@@ -97,7 +96,7 @@ pub fn is_continuous(e: &ScalarExpr) -> bool {
 struct Rewrite {
     zone: Zone,
     level: Level,
-    /// Whether [`Rewrite::by_periods`] was used.
+    /// Whether any rows are copied for their periods.
     has_periods: bool,
 }
 
@@ -168,8 +167,9 @@ impl Rewrite {
             self.by_periods(&mut input, timed.iter_mut().collect())?;
             filtered(input, timed)
         } else {
-            let mut search = BoundarySearch::new(arity, self.zone, self.level, RowErrors::Raise);
+            let mut search = BoundarySearch::new(&input, self.zone, self.level, RowErrors::Raise);
             timed.iter().try_for_each(|p| search.visit(p))?;
+            self.has_periods = true;
             search.into_periods(input, timed)
         };
         Ok(Mir::Project {
@@ -250,7 +250,7 @@ impl Rewrite {
         exprs: Vec<&mut ScalarExpr>,
     ) -> Result<usize, SqlError> {
         let arity = input.arity();
-        let mut search = BoundarySearch::new(arity, self.zone, self.level, RowErrors::Ignore);
+        let mut search = BoundarySearch::new(input, self.zone, self.level, RowErrors::Ignore);
         for e in exprs {
             search.visit(e)?;
             replace_time(e, &ScalarExpr::Column(arity));

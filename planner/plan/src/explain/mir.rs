@@ -354,6 +354,7 @@ pub fn table_func_name(func: &TableFunc) -> &'static str {
         TableFunc::InStep { .. } => "rows_from",
         TableFunc::Record { of } => table_func_name(of),
         TableFunc::ExpandArray { .. } => "_pg_expandarray",
+        TableFunc::Periods => "periods",
         TableFunc::OptionsToTable => "pg_options_to_table",
         TableFunc::AclExplode => "aclexplode",
         TableFunc::Json(rows) => match rows {

@@ -277,6 +277,10 @@ fn table_functions() -> Dataflow {
         TableFunc::OptionsToTable,
         TableFunc::AclExplode,
     ];
+    flat_maps(functions)
+}
+
+fn flat_maps(functions: impl IntoIterator<Item = TableFunc>) -> Dataflow {
     let node = |func: TableFunc| Node::FlatMap {
         input: Box::new(Node::Get {
             id: Id::Global(GlobalId(1)),
@@ -587,6 +591,7 @@ fn stored_plans_decode_to_the_same_plan() {
     decodes_for_ever("aggregates_level_2.bin", &aggregates_of_level_2());
     decodes_for_ever("recursions_level_2.bin", &recursions());
     decodes_for_ever("range_join_level_2.bin", &range_join());
+    decodes_for_ever("periods_level_3.bin", &flat_maps([TableFunc::Periods]));
     decodes_for_ever("dataflow_json.bin", &json_dataflow());
     decodes_for_ever("dataflow_enum.bin", &enum_dataflow());
     decodes_for_ever("dataflow_composite.bin", &composite_dataflow());

@@ -233,6 +233,7 @@ fn has_order(func: &TableFunc) -> bool {
         | TableFunc::ExpandArray { .. }
         | TableFunc::OptionsToTable
         | TableFunc::AclExplode
+        | TableFunc::Periods
         | TableFunc::GenerateSeriesInt32
         | TableFunc::GenerateSeriesInt64
         | TableFunc::GenerateSeriesNumeric

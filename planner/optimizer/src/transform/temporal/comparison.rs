@@ -8,7 +8,7 @@ use crate::transform::saturating::{Sign, add_days, add_micros};
 use crate::transform::scalars::{case, or_null, parts};
 use plan::{Func, ScalarExpr};
 use planner::mir::expr;
-use repr::{Datum, SqlType};
+use repr::{ColumnType, Datum, SqlType};
 
 /// The comparisons that are true on one side of a value, or at it.
 const BOUNDING: [&str; 5] = ["lt", "le", "eq", "ge", "gt"];
@@ -213,6 +213,36 @@ pub(super) fn by_cases(e: &ScalarExpr) -> Option<ScalarExpr> {
     }
     cases.retain(ScalarExpr::contains_mz_now);
     Some(expr::or(cases))
+}
+
+/// For ANY, ALL and OVERLAPS: comparisons of two values whose results decide the value of the call.
+pub(super) fn deciding_comparisons(
+    e: &ScalarExpr,
+    types: &[ColumnType],
+) -> Option<Vec<ScalarExpr>> {
+    let (name, args) = parts(e)?;
+    if name == "overlaps" {
+        // An equality has the boundaries of both `<` and `>`.
+        let pairs = (0..args.len()).flat_map(|i| args[..i].iter().map(move |b| (&args[i], b)));
+        return Some(
+            pairs
+                .map(|(a, b)| compare("eq", a.clone(), b.clone()))
+                .collect(),
+        );
+    }
+    let (("any" | "all", op), [value, array]) = (name.split_once('_')?, args) else {
+        return None;
+    };
+    let ("make_array", elements) = parts(array)? else {
+        return None;
+    };
+    let is_flat = elements.iter().all(|e| e.typ(types).ty.element().is_none());
+    (is_flat && (BOUNDING.contains(&op) || op == "ne")).then(|| {
+        elements
+            .iter()
+            .map(|element| compare(op, value.clone(), element.clone()))
+            .collect()
+    })
 }
 
 /// The outermost CASE, COALESCE, LEAST or GREATEST whose value changes with the time.

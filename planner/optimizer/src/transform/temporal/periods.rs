@@ -4,18 +4,20 @@
 use super::clock::{HORIZON, mz_timestamp};
 use super::columns::{Columns, call, compare};
 use super::comparison::{self, Comparison};
-use super::{MZ_NOW, check_level, replace_time, unsupported};
+use super::{MZ_NOW, check_level, is_continuous, replace_time, unsupported};
 use crate::transform::Zone;
 use crate::transform::scalars::{case, or_null, place};
 use plan::{Mir, ScalarExpr, TableFunc};
 use planner::mir::boxed;
 use planner::mir::expr::{self, filtered};
-use repr::{Level, SqlError, SqlType, Timestamp};
+use repr::{ColumnType, Level, SqlError, SqlType, Timestamp};
 
-/// Boundaries of one operator (54001 beyond). The work for a row is quadratic in their number.
+/// Boundaries of one operator (54001 beyond). All comparisons are evaluated again for each.
 const BOUNDARIES_MAX: usize = 256;
 /// Choices between times that are taken apart. Those in one comparison multiply.
 const CHOICES_MAX: usize = 1024;
+/// The level from which on all nodes know [`TableFunc::Periods`].
+const PERIODS_SINCE: Level = Level(3);
 
 /// What happens if a value of the row fails while its boundaries are computed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,6 +32,8 @@ pub(super) struct BoundarySearch {
     zone: Zone,
     level: Level,
     errors: RowErrors,
+    /// The columns of the input.
+    types: Vec<ColumnType>,
     columns: Columns,
     /// The columns with the boundaries: mz_timestamp, NULL where the row has none.
     found: Vec<usize>,
@@ -37,12 +41,13 @@ pub(super) struct BoundarySearch {
 }
 
 impl BoundarySearch {
-    pub fn new(arity: usize, zone: Zone, level: Level, errors: RowErrors) -> BoundarySearch {
+    pub fn new(input: &Mir, zone: Zone, level: Level, errors: RowErrors) -> BoundarySearch {
         BoundarySearch {
             zone,
             level,
             errors,
-            columns: Columns::after(arity),
+            types: input.types(),
+            columns: Columns::after(input.arity()),
             found: vec![],
             choices: 0,
         }
@@ -56,41 +61,25 @@ impl BoundarySearch {
             outputs: (0..arity).chain(self.found.iter().copied()).collect(),
         };
         let width = arity + self.found.len();
-        let boundaries = || (arity..width).map(ScalarExpr::Column);
-        let [starts, start, number] = [0, 1, 2].map(|c| ScalarExpr::Column(width + c));
-
-        let elements = std::iter::once(mz_timestamp(0)).chain(boundaries());
-        let array = SqlType::MzTimestamp.array_of();
-        let periods = Mir::FlatMap {
-            input: boxed(Mir::Map {
+        let boundaries = (arity..width).map(ScalarExpr::Column).collect();
+        let periods = if self.level < PERIODS_SINCE {
+            periods_at_level_2(input, boundaries)
+        } else {
+            Mir::FlatMap {
                 input: boxed(input),
-                scalars: vec![call("make_array", elements, array)],
-            }),
-            func: TableFunc::ExpandArray {
-                element: SqlType::MzTimestamp,
-            },
-            args: vec![starts.clone()],
-            types: vec![
-                SqlType::MzTimestamp.nullable(true),
-                SqlType::Int32.nullable(false),
-            ],
+                func: TableFunc::Periods,
+                args: boundaries,
+                types: vec![SqlType::MzTimestamp.nullable(false); 2],
+            }
         };
-
-        let never = || mz_timestamp(Timestamp::MAX);
-        let later = boundaries().map(|b| case(compare("gt", b.clone(), start.clone()), b, never()));
-        let end = call("least", later.chain([never()]), SqlType::MzTimestamp);
-        // Of equal boundaries, only the first starts a period.
-        let first = call("array_position", [starts, start.clone()], SqlType::Int32);
+        let [start, end] = [width, width + 1].map(ScalarExpr::Column);
         conditions.iter_mut().for_each(|e| replace_time(e, &start));
-        let mut predicates = vec![
-            compare("lt", start.clone(), mz_timestamp(HORIZON)),
-            compare("eq", first, number),
-        ];
+        let mut predicates = vec![compare("lt", start.clone(), mz_timestamp(HORIZON))];
         predicates.extend(conditions);
         predicates.extend([compare("ge", MZ_NOW, start), compare("lt", MZ_NOW, end)]);
         Mir::Project {
             input: boxed(filtered(periods, predicates)),
-            outputs: (0..arity).chain([width + 1]).collect(),
+            outputs: (0..arity).chain([width]).collect(),
         }
     }
 
@@ -123,6 +112,12 @@ impl BoundarySearch {
                 return Err(too_many());
             }
             return self.visit(&cases);
+        }
+        if e.children().into_iter().any(is_continuous)
+            && let Some(comparisons) = comparison::deciding_comparisons(e, &self.types)
+        {
+            check_level(self.level)?;
+            return comparisons.iter().try_for_each(|e| self.visit(e));
         }
         let test = |name: &str, e: ScalarExpr| call(name, [e], SqlType::Bool);
         match e {
@@ -168,6 +163,44 @@ impl BoundarySearch {
         let visited = parts.into_iter().try_for_each(|e| self.visit(e));
         self.columns.restore(outer);
         visited
+    }
+}
+
+/// As [`TableFunc::Periods`], with the functions of older nodes. The caller must drop the periods that
+/// start at NULL or at the greatest time.
+fn periods_at_level_2(input: Mir, boundaries: Vec<ScalarExpr>) -> Mir {
+    let width = input.arity();
+    let [starts, start, number] = [0, 1, 2].map(|c| ScalarExpr::Column(width + c));
+    let elements = std::iter::once(mz_timestamp(0)).chain(boundaries.clone());
+    let array = call("make_array", elements, SqlType::MzTimestamp.array_of());
+    let periods = Mir::FlatMap {
+        input: boxed(Mir::Map {
+            input: boxed(input),
+            scalars: vec![array],
+        }),
+        func: TableFunc::ExpandArray {
+            element: SqlType::MzTimestamp,
+        },
+        args: vec![starts.clone()],
+        types: vec![
+            SqlType::MzTimestamp.nullable(true),
+            SqlType::Int32.nullable(false),
+        ],
+    };
+    let never = || mz_timestamp(Timestamp::MAX);
+    let later = boundaries
+        .into_iter()
+        .map(|b| case(compare("gt", b.clone(), start.clone()), b, never()));
+    let end = call("least", later.chain([never()]), SqlType::MzTimestamp);
+    // Of equal boundaries, only the first starts a period.
+    let first = call("array_position", [starts, start], SqlType::Int32);
+    let distinct = filtered(periods, vec![compare("eq", first, number)]);
+    Mir::Project {
+        input: boxed(Mir::Map {
+            input: boxed(distinct),
+            scalars: vec![end],
+        }),
+        outputs: (0..width).chain([width + 1, width + 3]).collect(),
     }
 }
 

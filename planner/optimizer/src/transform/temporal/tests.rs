@@ -61,8 +61,11 @@ fn check(condition: &str) -> bool {
 
 /// Compares view and query at all times. Returns whether the rows change.
 fn check_query(sql: &str) -> bool {
-    let (mir, dataflow) =
-        without_tables(sql, Level::NEWEST).unwrap_or_else(|e| panic!("{sql}: {e}"));
+    check_at_level(sql, Level::NEWEST)
+}
+
+fn check_at_level(sql: &str, level: Level) -> bool {
+    let (mir, dataflow) = without_tables(sql, level).unwrap_or_else(|e| panic!("{sql}: {e}"));
     let mut answers = BTreeSet::new();
     for time in times() {
         let rows = lir_interpreter::content(&dataflow, &BTreeMap::new(), time);
@@ -269,6 +272,18 @@ fn the_time_may_come_from_another_query() {
 }
 
 #[test]
+fn calls_that_only_compare_are_maintained() {
+    for condition in [
+        "d = any (array[current_date, current_date - n])",
+        "now() > all (array[tz, timestamptz '2023-03-01'])",
+        "(tz, timestamptz '2023-03-01') overlaps (now() - interval '1 day', now())",
+        "not (now(), tz) overlaps (timestamptz '2023-02-28 12:00', interval '1 day')",
+    ] {
+        assert!(check(condition), "{condition}");
+    }
+}
+
+#[test]
 fn other_conditions_are_refused() {
     let refusal = |condition: &str, level| {
         let sql = format!("select * from {ROWS} where {condition}");
@@ -279,6 +294,7 @@ fn other_conditions_are_refused() {
     for condition in [
         "extract(hour from now()) = n",
         "ts::time < localtime",
+        "now() = any (array[array[tz]])",
         "ts + (now() - tz) > now()",
         "d = (now() at time zone 'Europe/Paris')::date",
         "now() - ts < span",
@@ -292,4 +308,18 @@ fn other_conditions_are_refused() {
     refusal("case when ts > now() then 1 / n > 0 end", Level(2));
     refusal("mz_now() < ts or n = 1", Level(1));
     refusal("mz_now() - interval '1 day' < ts", Level(1));
+}
+
+#[test]
+fn level_2_has_periods_without_their_function() {
+    for condition in [
+        "ts > now() - interval '1 month'",
+        "now() < ts or now() - interval '1 day' >= tz or n = 1",
+    ] {
+        let sql = format!("select * from {ROWS} where {condition}");
+        assert!(check_at_level(&sql, Level(2)));
+        let has_function =
+            |level| format!("{:?}", without_tables(&sql, level).unwrap().1).contains("Periods");
+        assert_eq!([Level(2), Level(3)].map(has_function), [false, true]);
+    }
 }
