@@ -162,6 +162,12 @@ fn span(bytes: &[u8], accept: impl Fn(u8) -> bool) -> usize {
 /// Length of leading spaces and comments, which nest.
 #[inline]
 fn space(bytes: &[u8]) -> usize {
+    // Most tokens follow at most one space. No space or comment begins with a byte after `/`.
+    match bytes {
+        [b' ', b'0'..=u8::MAX, ..] => return 1,
+        [b'0'..=u8::MAX, ..] => return 0,
+        _ => {}
+    }
     let (mut at, mut depth) = (0, 0);
     loop {
         match &bytes[at..] {

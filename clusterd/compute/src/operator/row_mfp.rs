@@ -24,7 +24,7 @@ use crate::operator::outputs::Changes;
 use copies::Copies;
 use plan::mfp::TemporalBound;
 use plan::scalar::EvalCtx;
-use plan::{Mfp, ScalarExpr, guarded};
+use plan::{Mfp, ScalarExpr};
 use program::Program;
 use repr::{Datum, Row, RowArena, RowPacker, RowRef, Selection, SqlError};
 use slots::Slots;
@@ -44,6 +44,7 @@ pub struct RowMfp {
     selections: Vec<Selection>,
     program: Program,
     output: Vec<Output>,
+    /// The expression of each bound is a slot.
     temporal: Vec<TemporalBound>,
 
     /// The same MFP over all columns of the parts. If the fast evaluation of a row fails, this one
@@ -183,7 +184,8 @@ impl RowMfp {
         filters.for_each(|(_, p)| program.filter(to_slots(p, &slots)));
         let temporal = reference.temporal.iter().map(|bound| {
             let mut bound = bound.clone();
-            *bound.expression_mut() = to_slots(bound.expression(), &slots);
+            *bound.expression_mut() =
+                ScalarExpr::Column(program.map(to_slots(bound.expression(), &slots)));
             bound
         });
         let output = copies
@@ -318,9 +320,10 @@ impl RowMfp {
         time: T,
         show: impl FnOnce(View<'_, '_>, Presence),
     ) -> Result<(), SqlError> {
-        // SAFETY: `load` writes all slices and the slots of the columns, or panics. Each step of
-        // the program writes the next slot and reads only earlier ones. Bounds and output are read
-        // only after all steps. Nothing writes the literals, which are before `first_load`.
+        // SAFETY: `load` writes all slices and the slots of the columns, or panics. Each step that runs
+        // writes its slot, and reads only earlier ones or the result of a branch that it has just run.
+        // Bounds and output are read after all steps, and never from the slots of a branch. Nothing
+        // writes the literals, which are before `first_load`.
         let (slots, slices) = unsafe { self.slots.for_row() };
         load(
             &mut self.selections,
@@ -333,7 +336,7 @@ impl RowMfp {
                 from: time,
                 until: None,
             })),
-            Some(true) => presence(&self.ctx, &self.temporal, slots, &self.arena, time).ok(),
+            Some(true) => Some(presence(&self.temporal, slots, time)),
             Some(false) => Some(None),
             None => None,
         };
@@ -483,8 +486,11 @@ fn load<'a>(
     let (mut slot, mut slice) = (0, 0);
     for (selection, part) in selections.iter_mut().zip(parts) {
         if !selection.scans() {
-            slices[slice..][..selection.copies()].fill(*part);
-            slice += selection.copies();
+            match selection.copies() {
+                0 => {}
+                1 => (slices[slice], slice) = (*part, slice + 1),
+                _ => unreachable!("runs are distinct, and only the whole part needs no scan"),
+            }
             continue;
         }
         let (decoded, copied) =
@@ -505,21 +511,15 @@ fn load_part<'a>(
 }
 
 /// The times at or after `time` at which the row is present.
-fn presence<'a>(
-    ctx: &EvalCtx,
-    temporal: &'a [TemporalBound],
-    slots: &[Datum<'a>],
-    arena: &'a RowArena,
-    time: T,
-) -> Result<Option<Presence>, SqlError> {
+fn presence(temporal: &[TemporalBound], slots: &[Datum<'_>], time: T) -> Option<Presence> {
     let mut presence = Presence {
         from: time,
         until: None,
     };
     for bound in temporal {
-        let at = guarded(|| bound.expression().eval(ctx, slots, arena))?;
-        let Datum::MzTimestamp(at) = at else {
-            return Ok(None);
+        let slot = bound.expression().as_column().expect("a bound is a slot");
+        let Datum::MzTimestamp(at) = slots[slot] else {
+            return None;
         };
         match bound {
             TemporalBound::From(_) => presence.from = presence.from.max(at),
@@ -530,5 +530,5 @@ fn presence<'a>(
             }
         }
     }
-    Ok((!presence.is_empty()).then_some(presence))
+    (!presence.is_empty()).then_some(presence)
 }

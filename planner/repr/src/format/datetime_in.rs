@@ -114,7 +114,7 @@ fn digits(text: &[u8]) -> Option<i32> {
 }
 
 /// `YYYY-MM-DD`, by far the most common form.
-#[inline]
+#[inline(always)]
 pub(crate) fn parse_iso_date(text: &[u8]) -> Option<Date> {
     let [y1, y2, y3, y4, b'-', m1, m2, b'-', d1, d2] = *text else {
         return None;
@@ -147,14 +147,17 @@ pub fn parse_iso_moment(text: &str) -> Option<(PgTimestamp, Option<i32>)> {
     if hour > 23 || minute > 59 || second > 59 {
         return None;
     }
-    let (fraction, zone) = match rest {
-        [b'.', rest @ ..] => rest.split_at(rest.iter().take_while(|b| b.is_ascii_digit()).count()),
-        zone => (&[][..], zone),
-    };
-    if fraction.len() > 6 {
-        return None;
+    let (mut micros, mut zone) = (0, rest);
+    if let [b'.', fraction @ ..] = rest {
+        zone = fraction;
+        // A seventh digit stays in `zone`, and is refused there.
+        for unit in [100_000, 10_000, 1000, 100, 10, 1] {
+            let [digit @ b'0'..=b'9', later @ ..] = zone else {
+                break;
+            };
+            (micros, zone) = (micros + unit * i32::from(digit - b'0'), later);
+        }
     }
-    let micros = digits(fraction)? * 10i32.pow(6 - fraction.len() as u32);
     let offset = match *zone {
         [] => None,
         [b'Z'] => Some(0),

@@ -1,8 +1,9 @@
-//! Comparing packed datums in SQL order. Integers, times, short strings and most numerics are not
-//! decoded.
+//! Comparing packed datums in SQL order. Integers, times, floats, short strings and most
+//! numerics are not decoded.
 
 use super::iter::load;
 use super::{RowRef, tag};
+use crate::datum::cmp_float64;
 use std::cmp::Ordering;
 
 impl RowRef<'_> {
@@ -40,6 +41,11 @@ impl RowRef<'_> {
 
     #[inline(never)]
     fn cmp_first_datum(self, other: RowRef<'_>) -> Ordering {
+        if self.bytes[0] == tag::FLOAT64 && other.bytes[0] == tag::FLOAT64 {
+            let [left, right] =
+                [self, other].map(|row| f64::from_bits(load(&row.bytes[1..], 8).cast_unsigned()));
+            return cmp_float64(left, right);
+        }
         match (short_numeric(self.bytes), short_numeric(other.bytes)) {
             (Some((scale, left)), Some((other_scale, right))) if scale == other_scale => {
                 left.cmp(&right)
@@ -63,7 +69,19 @@ mod tests {
     #[test]
     fn packed_datums_compare_like_decoded_ones() {
         let long = "a".repeat(128);
-        let mut datums = vec![Datum::Null, Datum::Float64(0.0), Datum::Float64(-0.0)];
+        let mut datums = vec![Datum::Null];
+        datums.extend(
+            [
+                f64::NEG_INFINITY,
+                -1.5,
+                -0.0,
+                0.0,
+                2.0,
+                f64::INFINITY,
+                f64::NAN,
+            ]
+            .map(Datum::Float64),
+        );
         datums.extend(["", "a", "a\0", "b", "é", &long[1..], &long].map(Datum::String));
         for n in [i64::MIN, -129, -128, -1, 0, 1, 127, 128, 1 << 31, i64::MAX] {
             datums.extend([

@@ -148,6 +148,10 @@ fn decode<'a>(bytes: &'a [u8], see: impl FnOnce(Datum<'a>)) {
         see(Datum::TimestampTz(PgTimestamp(load(&bytes[1..], 8))));
     } else if tag == tag::MZ_TIMESTAMP {
         see(Datum::MzTimestamp(load(&bytes[1..], 8).cast_unsigned()));
+    } else if tag == tag::FLOAT64 {
+        see(Datum::Float64(f64::from_bits(
+            load(&bytes[1..], 8).cast_unsigned(),
+        )));
     } else if tag == tag::NULL {
         see(Datum::Null);
     } else {

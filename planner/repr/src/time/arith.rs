@@ -259,20 +259,20 @@ impl PgTimestamp {
     }
 
     fn add_months_days(self, interval: Interval) -> Result<PgTimestamp, TimeError> {
-        if (interval.months, interval.days) == (0, 0) {
-            return PgTimestamp::from_micros(self.0);
+        if interval.months == 0 {
+            return PgTimestamp::from_wide_micros(
+                i128::from(self.0) + i128::from(interval.days) * i128::from(USECS_PER_DAY),
+            );
         }
-        let (mut days, time) = (self.0.div_euclid(USECS_PER_DAY), self.time());
-        if interval.months != 0 {
-            let civil = civil_from_days(days);
-            let months = i64::from(civil.year) * MONTHS_PER_YEAR + i64::from(civil.month) - 1
-                + i64::from(interval.months);
-            let year = months.div_euclid(MONTHS_PER_YEAR);
-            let month = months.rem_euclid(MONTHS_PER_YEAR) + 1;
-            let last = days_in_month(year as i32, month as u8);
-            days = days_from_civil(year, month, civil.day.min(last).into());
-        }
-        days += i64::from(interval.days);
+        let (days, time) = (self.0.div_euclid(USECS_PER_DAY), self.time());
+        let civil = civil_from_days(days);
+        let months = i64::from(civil.year) * MONTHS_PER_YEAR + i64::from(civil.month) - 1
+            + i64::from(interval.months);
+        let year = months.div_euclid(MONTHS_PER_YEAR);
+        let month = months.rem_euclid(MONTHS_PER_YEAR) + 1;
+        let last = days_in_month(year as i32, month as u8);
+        let days =
+            days_from_civil(year, month, civil.day.min(last).into()) + i64::from(interval.days);
         PgTimestamp::from_wide_micros(
             i128::from(days) * i128::from(USECS_PER_DAY) + i128::from(time.0),
         )

@@ -117,10 +117,6 @@ impl KeySpace {
     /// # Panics If the row lacks a column that the table always had: rows are checked before they
     /// are stored.
     pub(crate) fn pack_key(&self, row: RowRef<'_>, out: &mut RowPacker) -> bool {
-        if let Some(key) = self.key_within(row) {
-            out.push_packed(key);
-            return true;
-        }
         self.all_columns(row, |packed, ty| {
             if self.plain {
                 out.push_packed(packed);
@@ -133,25 +129,11 @@ impl KeySpace {
 
     /// Whether this is the canonical key of the row.
     pub(crate) fn is_key_of(&self, key: RowRef<'_>, row: RowRef<'_>) -> bool {
-        if let Some(own) = self.key_within(row) {
-            return own == key;
-        }
         if !self.plain {
             return self.key(row).is_some_and(|own| own.as_ref() == key);
         }
         let mut wanted = key.iter();
         self.all_columns(row, |packed, _| wanted.take_packed(1) == packed) && wanted.is_done()
-    }
-
-    /// The key in the most frequent case: it is one stored column, canonical and not NULL.
-    #[inline(always)]
-    fn key_within<'a>(&self, row: RowRef<'a>) -> Option<RowRef<'a>> {
-        let (&[column], true) = (&self.columns[..], self.plain) else {
-            return None;
-        };
-        let mut datums = row.iter();
-        datums.skip_n(column);
-        Some(datums.take_packed(1)).filter(|key| !key.is_empty() && !key.starts_with_null())
     }
 
     /// Whether the row has a key, and `accept` returns true for each of its columns.

@@ -75,7 +75,25 @@ impl Pending {
         (self.listed).sort_unstable_by(|((a_side, a), _), ((b_side, b), _)| {
             (*a_side == first, a).cmp(&(*b_side == first, b))
         });
-        tally.consolidate(&mut self.listed, |(_, item)| item);
+        self.consolidate_listed(tally);
+    }
+
+    /// Sums up equal neighbours, and removes those whose sum is zero.
+    fn consolidate_listed(&mut self, tally: &mut Tally) {
+        self.listed.dedup_by(|(next, diff), (first, sum)| {
+            let is_equal = next == first;
+            if is_equal {
+                *sum += *diff;
+                tally.count(&next.1, -1);
+            }
+            is_equal
+        });
+        for ((_, item), _) in self
+            .listed
+            .extract_if(.., |(_, diff)| *diff == WideDiff::ZERO)
+        {
+            tally.count(&item, -1);
+        }
     }
 
     pub fn pop(&mut self) -> Option<(Change, WideDiff)> {

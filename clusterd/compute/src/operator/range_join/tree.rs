@@ -31,6 +31,7 @@ use crate::data::rows::PrefixedBytes;
 use crate::data::types::WideDiff;
 use crate::pace;
 use plan::lir::RangeJoin;
+use repr::Datum;
 use repr::{Row, RowPacker, RowRef};
 use std::cmp::Ordering;
 
@@ -121,24 +122,6 @@ impl Tally {
     pub fn count(&mut self, item: &Item, added: isize) {
         self.bytes = (self.bytes).wrapping_add_signed(added * item.bytes() as isize);
     }
-
-    /// Sums up equal neighbours, and removes those whose sum is zero.
-    pub fn consolidate<K: Eq>(&mut self, list: &mut Vec<(K, WideDiff)>, item: fn(&K) -> &Item) {
-        list.dedup_by(|next, first| {
-            let is_equal = next.0 == first.0;
-            if is_equal {
-                first.1 += next.1;
-                self.count(item(&next.0), -1);
-            }
-            is_equal
-        });
-        list.retain(|(key, diff)| {
-            if *diff == WideDiff::ZERO {
-                self.count(item(key), -1);
-            }
-            *diff != WideDiff::ZERO
-        });
-    }
 }
 
 /// Each is the first column of its row.
@@ -199,6 +182,20 @@ impl Order {
                     Ordering::Less => false,
                 }
         })
+    }
+
+    /// Items with different abbreviated keys have the order of those keys.
+    #[inline]
+    fn abbreviated_key(self, item: &Item) -> i64 {
+        let value = match item.operands.column(0) {
+            Datum::Null => return i64::MAX,
+            Datum::Int32(value) => value.into(),
+            Datum::Int64(value) => value,
+            Datum::Date(date) => date.0.into(),
+            Datum::Timestamp(time) | Datum::TimestampTz(time) => time.0,
+            _ => 0,
+        };
+        if self.is_lesser[0] { !value } else { value }
     }
 
     /// Compares items with `target` in the order of the tree.
@@ -543,6 +540,43 @@ impl Search {
         move |widest, narrowest| {
             order.passes(operands(widest), wanted)
                 && !except.is_some_and(|except| order.passes(operands(narrowest), except))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use repr::{Date, PgTimestamp};
+
+    #[test]
+    fn abbreviated_keys_never_contradict_the_order() {
+        let types: [fn(i64) -> Datum<'static>; 5] = [
+            Datum::Int64,
+            |n| Datum::Int32(n as i32),
+            |n| Datum::Date(Date(n as i32)),
+            |n| Datum::Timestamp(PgTimestamp(n)),
+            |n| Datum::Float64(n as f64),
+        ];
+        for (datum, is_lesser) in types.into_iter().flat_map(|ty| [(ty, false), (ty, true)]) {
+            let order = Order {
+                is_lesser: [is_lesser; 2],
+                is_strict: [false; 2],
+                has_second: false,
+            };
+            let values = [i64::MIN, -1, 0, 1, i64::MAX]
+                .map(datum)
+                .into_iter()
+                .chain([Datum::Null]);
+            let mut items = Vec::from_iter(values.map(|value| Item {
+                operands: Row::pack([value, Datum::Null, Datum::Null]),
+                payload: Row::empty(),
+            }));
+            items.sort_by(|a, b| order.against(b)(a));
+            assert!(
+                items.is_sorted_by_key(|item| order.abbreviated_key(item)),
+                "{items:?}"
+            );
         }
     }
 }

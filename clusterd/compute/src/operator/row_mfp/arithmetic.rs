@@ -8,8 +8,9 @@
 use super::column::{Vector, VectorType};
 use plan::Func;
 use repr::{Datum, Numeric};
+use repr::{Interval, PgTimestamp};
 
-/// A function of two values of the same type.
+/// A function of two values of the same type, or of a timestamp and an interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arithmetic {
     Add,
@@ -33,6 +34,8 @@ impl Arithmetic {
             "int4pl" | "int8pl" | "float8pl" | "numeric_add" | "decimal_add" => Self::Add,
             "int4mi" | "int8mi" | "float8mi" | "numeric_sub" | "decimal_sub" => Self::Subtract,
             "int4mul" | "int8mul" | "float8mul" | "numeric_mul" | "decimal_mul" => Self::Multiply,
+            "timestamp_pl_interval" => Self::Add,
+            "timestamp_mi_interval" => Self::Subtract,
             "int4div" | "int8div" => Self::Divide,
             "int4mod" | "int8mod" => Self::Remainder,
             _ => return None,
@@ -57,6 +60,9 @@ impl Arithmetic {
             }
             (Datum::Float64(x), Datum::Float64(y)) => {
                 *out = Datum::Float64(self.of_floats(*x, *y)?)
+            }
+            (Datum::Timestamp(time), Datum::Interval(span)) => {
+                *out = Datum::Timestamp(self.of_timestamp(*time, span)?)
             }
             (Datum::Null, _) | (_, Datum::Null) => *out = Datum::Null,
             _ => return None,
@@ -93,6 +99,24 @@ impl Arithmetic {
                     .iter()
                     .all(|value| i32::try_from(*value).is_ok())
         })
+    }
+
+    /// `None` if it gives up for any row.
+    pub fn of_timestamps(self, times: &Vector, span: &Interval) -> Option<Box<Vector>> {
+        let mut result = Box::new(times.clone());
+        for value in &mut result.values {
+            *value = self.of_timestamp(PgTimestamp(*value), span)?.0;
+        }
+        Some(result)
+    }
+
+    fn of_timestamp(self, time: PgTimestamp, span: &Interval) -> Option<PgTimestamp> {
+        let span = match self {
+            Self::Add => *span,
+            Self::Subtract => span.checked_neg().ok()?,
+            Self::Multiply | Self::Divide | Self::Remainder => return None,
+        };
+        time.checked_add_interval(span).ok()
     }
 
     #[inline(always)]

@@ -108,6 +108,7 @@ impl Comparisons {
                 (Datum::Date(a), Datum::Date(b)) => a.cmp(b),
                 (Datum::Timestamp(a), Datum::Timestamp(b))
                 | (Datum::TimestampTz(a), Datum::TimestampTz(b)) => a.cmp(b),
+                (Datum::MzTimestamp(a), Datum::MzTimestamp(b)) => a.cmp(b),
                 (Datum::Null, _) | (_, Datum::Null) => return false,
                 (a, b) => a.cmp(b),
             };

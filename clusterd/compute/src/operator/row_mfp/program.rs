@@ -11,8 +11,10 @@
 //! steps: keep if s3 <= s0;  s4 = s1 - s3;  s5 = s2 * s4
 //! ```
 //!
-//! Only arguments that are always evaluated become steps: not those of CASE, COALESCE, AND or OR. A
-//! program does not say which error a row has; if a step fails, the caller asks the interpreter.
+//! The arms of CASE, and of an OR in a condition, are *branches*: lists of steps that run only if their value is
+//! needed. A branch uses the slots from that of its CASE or OR on, and later steps overwrite them.
+//!
+//! A program does not say which error a row has; if a step fails, the caller asks the interpreter.
 
 mod by_column;
 
@@ -29,7 +31,9 @@ pub struct Program {
     steps: Vec<Step>,
     /// The slot of the first step that has a value.
     first: usize,
-    /// The number of slots.
+    /// The slot of the next step that is added.
+    next: usize,
+    /// The number of slots, with those of the branches.
     slots: usize,
     /// Whether a step calls a function.
     calls: bool,
@@ -52,10 +56,20 @@ enum Step {
         then: usize,
         els: usize,
     },
-    /// Has no value.
-    Filter(ScalarExpr),
+    /// Any other CASE: the slot of its condition, THEN and ELSE.
+    Case(usize, Box<[Branch; 2]>),
+    /// Whether one of the conditions is true; never NULL.
+    Any(Vec<Branch>),
+    /// Drops the row unless the slot is true. Has no value.
+    Filter(usize),
     /// As `Filter`.
     Compare(Comparisons),
+}
+
+struct Branch {
+    steps: Vec<Step>,
+    /// The slot of its value.
+    result: usize,
 }
 
 /// A function that is not lazy, with the slots of its arguments.
@@ -78,6 +92,14 @@ impl Call {
         out: &mut Datum<'a>,
     ) -> Option<()> {
         let result = match self.args[..] {
+            // `Func::apply` would find the NULL only after the arguments are copied.
+            [.., last]
+                if slots[last].is_null() && matches!(self.func.def().kind, Kind::Strict(_)) =>
+            {
+                *out = Datum::Null;
+                return Some(());
+            }
+
             [x] => self
                 .func
                 .apply(ctx, &self.ty, std::slice::from_ref(&slots[x]), arena),
@@ -99,6 +121,7 @@ impl Program {
         Program {
             steps: vec![],
             first: slots,
+            next: slots,
             slots,
             calls: false,
             tests: HashMap::new(),
@@ -162,8 +185,9 @@ impl Program {
     /// Returns the slot of the step.
     fn push_value(&mut self, step: Step) -> usize {
         self.push(step);
-        self.slots += 1;
-        self.slots - 1
+        self.next += 1;
+        self.slots = self.slots.max(self.next);
+        self.next - 1
     }
 
     fn direct_step(&mut self, expr: &mut ScalarExpr) -> Option<Step> {
@@ -177,19 +201,7 @@ impl Program {
                 )),
                 _ => None,
             },
-            ScalarExpr::If { cond, then, els } => {
-                let (&ScalarExpr::Column(then), &ScalarExpr::Column(els)) = (&**then, &**els)
-                else {
-                    return None;
-                };
-                let test = self.comparisons(cond)?;
-                let when = match self.tests.get(&test) {
-                    Some(slot) => *slot,
-                    None => self.push_value(Step::Test(test.clone())),
-                };
-                self.tests.insert(test, when);
-                Some(Step::Choose { when, then, els })
-            }
+            ScalarExpr::If { cond, then, els } => Some(self.case(cond, then, els)),
             ScalarExpr::Column(_)
             | ScalarExpr::Literal(..)
             | ScalarExpr::Param(..)
@@ -197,10 +209,63 @@ impl Program {
         }
     }
 
+    fn case(&mut self, cond: &mut ScalarExpr, then: &mut ScalarExpr, els: &mut ScalarExpr) -> Step {
+        let when = self.condition(cond);
+        match (then.as_column(), els.as_column()) {
+            (Some(then), Some(els)) if Comparisons::of(cond).is_some() => {
+                Step::Choose { when, then, els }
+            }
+            (_, _) => Step::Case(
+                when,
+                Box::new([then, els].map(|arm| self.branch(arm, Self::replace_by_slot))),
+            ),
+        }
+    }
+
+    /// Returns a slot that is true if the condition is. It does not tell NULL from false.
+    fn condition(&mut self, condition: &mut ScalarExpr) -> usize {
+        if let Some(test) = self.comparisons(condition) {
+            let slot = match self.tests.get(&test) {
+                Some(slot) => *slot,
+                None => self.push_value(Step::Test(test.clone())),
+            };
+            self.tests.insert(test, slot);
+            return slot;
+        }
+        if let ScalarExpr::Call { func, args, .. } = condition
+            && func.name() == "or"
+        {
+            let arms = args
+                .iter_mut()
+                .map(|arm| self.branch(arm, Self::condition))
+                .collect();
+            return self.push_value(Step::Any(arms));
+        }
+        self.replace_by_slot(condition)
+    }
+
+    fn branch(
+        &mut self,
+        expr: &mut ScalarExpr,
+        add: fn(&mut Program, &mut ScalarExpr) -> usize,
+    ) -> Branch {
+        let mut inner = Program::new(self.next);
+        let result = add(&mut inner, expr);
+        self.slots = self.slots.max(inner.slots);
+        self.calls |= inner.calls;
+        Branch {
+            steps: inner.steps,
+            result,
+        }
+    }
+
     /// Adds the steps that drop rows for which the predicate is not true.
     pub fn filter(&mut self, mut predicate: ScalarExpr) {
-        let comparisons = self.comparisons(&mut predicate);
-        self.push(comparisons.map_or(Step::Filter(predicate), Step::Compare));
+        let step = match self.comparisons(&mut predicate) {
+            Some(comparisons) => Step::Compare(comparisons),
+            None => Step::Filter(self.condition(&mut predicate)),
+        };
+        self.push(step);
     }
 
     fn comparisons(&mut self, condition: &mut ScalarExpr) -> Option<Comparisons> {
@@ -221,12 +286,11 @@ impl Program {
     }
 
     fn push(&mut self, step: Step) {
-        self.calls |= matches!(step, Step::Call(_) | Step::Map(_) | Step::Filter(_));
+        self.calls |= matches!(step, Step::Call(_) | Step::Map(_));
         self.steps.push(step);
     }
 
-    /// Runs the steps, each of which reads only slots before its own. Returns whether the row
-    /// passes the filters, and `None` if a step failed.
+    /// Returns whether the row passes the filters, and `None` if a step failed.
     #[inline(always)]
     pub fn run<'a>(
         &'a self,
@@ -239,7 +303,7 @@ impl Program {
         } else if self.calls {
             self.run_guarded(ctx, slots, arena)
         } else {
-            self.run_steps(ctx, slots, arena)
+            run_steps(&self.steps, self.first, ctx, slots, arena)
         }
     }
 
@@ -250,25 +314,42 @@ impl Program {
         slots: &mut [Datum<'a>],
         arena: &'a RowArena,
     ) -> Option<bool> {
-        guarded(|| Ok(self.run_steps(ctx, slots, arena))).ok()?
+        guarded(|| Ok(run_steps(&self.steps, self.first, ctx, slots, arena))).ok()?
     }
+}
 
-    fn run_steps<'a>(
+/// As [`Program::run`]. `next` is the slot of the first step that has a value.
+fn run_steps<'a>(
+    steps: &'a [Step],
+    mut next: usize,
+    ctx: &EvalCtx,
+    slots: &mut [Datum<'a>],
+    arena: &'a RowArena,
+) -> Option<bool> {
+    for step in steps {
+        match step.run(next, ctx, slots, arena)? {
+            StepOutcome::Value => next += 1,
+            StepOutcome::Passed => {}
+            StepOutcome::Dropped => return Some(false),
+        }
+    }
+    Some(true)
+}
+
+impl Branch {
+    /// Returns the slot of its value; `None` if it fails.
+    #[inline(always)]
+    fn run<'a>(
         &'a self,
+        first: usize,
         ctx: &EvalCtx,
         slots: &mut [Datum<'a>],
         arena: &'a RowArena,
-    ) -> Option<bool> {
-        let mut next = self.first;
-        for step in &self.steps {
-            let (known, rest) = slots.split_at_mut(next);
-            match step.run(ctx, known, rest, arena)? {
-                StepOutcome::Value => next += 1,
-                StepOutcome::Passed => {}
-                StepOutcome::Dropped => return Some(false),
-            }
+    ) -> Option<usize> {
+        if !self.steps.is_empty() {
+            run_steps(&self.steps, first, ctx, slots, arena)?;
         }
-        Some(true)
+        Some(self.result)
     }
 }
 
@@ -279,15 +360,16 @@ enum StepOutcome {
 }
 
 impl Step {
-    /// Writes its value, if any, to the first of the `rest` of the slots. `None` if it fails.
+    /// Writes its value, if any, to the slot `own`. `None` if it fails.
     #[inline(always)]
     fn run<'a>(
         &'a self,
+        own: usize,
         ctx: &EvalCtx,
-        known: &[Datum<'a>],
-        rest: &mut [Datum<'a>],
+        slots: &mut [Datum<'a>],
         arena: &'a RowArena,
     ) -> Option<StepOutcome> {
+        let (known, rest) = slots.split_at_mut(own);
         match self {
             Step::Arithmetic(op, x, y) => op.apply(&known[*x], &known[*y], &mut rest[0])?,
             Step::Widen(op, x) => op.apply(&known[*x], &mut rest[0])?,
@@ -295,12 +377,27 @@ impl Step {
             Step::Choose { when, then, els } => {
                 rest[0] = known[select_unpredictable(known[*when].is_true(), *then, *els)];
             }
+            Step::Case(when, arms) => {
+                let result =
+                    arms[usize::from(!known[*when].is_true())].run(own, ctx, slots, arena)?;
+                if result != own {
+                    slots[own] = slots[result];
+                }
+            }
+            Step::Any(arms) => {
+                let (mut arms, mut is_true) = (arms.iter(), false);
+                while !is_true && let Some(arm) = arms.next() {
+                    let result = arm.run(own, ctx, slots, arena)?;
+                    is_true = slots[result].is_true();
+                }
+                slots[own] = Datum::Bool(is_true);
+            }
             Step::Test(test) => rest[0] = Datum::Bool(test.are_true(known)),
             Step::Call(call) => call.apply(ctx, known, arena, &mut rest[0])?,
             Step::Compare(comparisons) if comparisons.are_true(known) => {
                 return Some(StepOutcome::Passed);
             }
-            Step::Filter(expr) if expr.eval(ctx, known, arena).ok()?.is_true() => {
+            Step::Filter(slot) if known[*slot].is_true() => {
                 return Some(StepOutcome::Passed);
             }
             Step::Compare(_) | Step::Filter(_) => return Some(StepOutcome::Dropped),

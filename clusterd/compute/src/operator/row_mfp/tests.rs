@@ -166,6 +166,27 @@ fn arithmetic_of_numerics() {
 }
 
 #[test]
+fn arithmetic_of_timestamps() {
+    let ty = &SqlType::Timestamp(None);
+    let times = INTEGERS.map(|micros| Datum::Timestamp(repr::PgTimestamp(micros)));
+    for (months, days, micros) in [
+        (0, 1, -1),
+        (-1, 0, 0),
+        (i32::MIN, 0, 0),
+        (0, i32::MAX, i64::MIN),
+    ] {
+        let span = literal(
+            Datum::Interval(repr::Interval::new(months, days, micros)),
+            &SqlType::Interval,
+        );
+        for name in ["timestamp_pl_interval", "timestamp_mi_interval"] {
+            let moved = call(name, vec![ScalarExpr::Column(0), span.clone()], ty);
+            assert!(assert_agrees(vec![moved], None, &times));
+        }
+    }
+}
+
+#[test]
 fn casts_of_integers() {
     let int4 = INTEGERS.map(|n| Datum::Int32(n as i32));
     for (from, values) in [("int4", int4), ("int8", INTEGERS.map(Datum::Int64))] {
@@ -212,6 +233,93 @@ fn operands_are_read_without_the_reference() {
     let row = |n| Row::pack_slice(&[Datum::Int32(n)]);
     let (found, _) = compiled.evaluate(&[row(3).as_ref()], 0).unwrap().unwrap();
     assert_eq!(found, row(9));
+}
+
+/// Each row takes another arm than the one before, whose text has been freed.
+#[test]
+fn branches_run_only_where_they_are_needed() {
+    let (int, text, x) = (&SqlType::Int32, &SqlType::Text, || ScalarExpr::Column(0));
+    let number = |n| literal(Datum::Int32(n), int);
+    let quotient = || call("int4div", vec![number(60), x()], int);
+    let is = |value, n| call("eq", vec![value, number(n)], &SqlType::Bool);
+    let repeated = |letter, count| {
+        call(
+            "repeat",
+            vec![literal(Datum::String(letter), text), count],
+            text,
+        )
+    };
+    let case = |cond, then, els| ScalarExpr::If {
+        cond: Box::new(cond),
+        then: Box::new(then),
+        els: Box::new(els),
+    };
+    let either = call("or", vec![is(x(), 0), is(quotient(), 30)], &SqlType::Bool);
+    let inner = case(
+        is(x(), 1),
+        repeated("b", quotient()),
+        literal(Datum::String("c"), text),
+    );
+    let mfp = Mfp::identity(1).map([
+        case(either, repeated("a", x()), inner),
+        case(is(x(), 1), x(), number(7)),
+    ]);
+    let mut compiled = RowMfp::new(&mfp, &[1]);
+    // The result shows if the reference is asked.
+    compiled.reference = Mfp::identity(1);
+    for value in [1, 0, 3, 2, 1]
+        .map(Datum::Int32)
+        .into_iter()
+        .chain([Datum::Null])
+    {
+        let (expected, _) = mfp
+            .eval_temporal(&EvalCtx::default(), &[value])
+            .unwrap()
+            .unwrap();
+        let (found, _) = compiled
+            .evaluate(&[Row::pack([value]).as_ref()], 0)
+            .unwrap()
+            .unwrap();
+        assert_eq!(found, expected);
+    }
+}
+
+#[test]
+fn bounds_may_be_null_or_fail() {
+    let [from, until] = [0, 1].map(|column| {
+        call(
+            "cast_timestamp_to_mz_timestamp",
+            vec![ScalarExpr::Column(column)],
+            &SqlType::MzTimestamp,
+        )
+    });
+    let mfp = Mfp {
+        temporal: vec![
+            super::TemporalBound::From(from),
+            super::TemporalBound::Until(until),
+        ],
+        ..Mfp::identity(2)
+    };
+    let mut compiled = RowMfp::new(&mfp, &[2]);
+    let mut times = vec![Datum::Null];
+    times.extend([-1 << 55, 0, 1].map(|micros| Datum::Timestamp(repr::PgTimestamp(micros))));
+    for row in times
+        .iter()
+        .flat_map(|from| times.iter().map(|until| [*from, *until]))
+    {
+        let expected = mfp.eval_temporal(&EvalCtx::default(), &row);
+        let expected = expected.map(|found| {
+            found
+                .map(|(_, times)| (times.lower, times.upper))
+                .filter(|(from, until)| Some(*from) < *until)
+        });
+        let found = compiled.evaluate(&[Row::pack(row).as_ref()], 0);
+        assert_eq!(
+            found.map(|found| found.map(|(_, times)| (times.from, times.until))),
+            expected,
+            "{row:?}"
+        );
+    }
 }
 
 /// Runs of copied columns, around a value for which the interpreter is asked if the divisor is zero.

@@ -92,13 +92,18 @@ impl StringOrder {
             let Some(offset) = first_difference(items.iter().map(string), offset) else {
                 continue;
             };
+            let mut longest = 0;
             for item in items.iter_mut() {
+                longest = longest.max(string(item).len());
                 *item = word(string(item), offset) & !mask | *item & mask;
             }
             if items.len() < RADIX_ITEMS_MIN {
                 items.sort_unstable();
             } else {
                 radix_sort(items, !mask);
+            }
+            if longest <= offset + digit_bytes {
+                continue;
             }
             for tied in items.chunk_by(|a, b| a ^ b <= mask) {
                 if tied.len() > 1 && string(&tied[0]).len() > offset + digit_bytes {

@@ -6,6 +6,7 @@
 use super::{Selection, decode, load, width};
 use crate::datum::Datum;
 use crate::row::{RowPacker, RowRef, tag};
+use std::ops::RangeInclusive;
 
 /// One for each bit of a word.
 pub const BLOCK_ROWS: usize = 64;
@@ -140,31 +141,50 @@ impl<'a> ScannedBlock<'a> {
             .iter()
             .map(|offset| &self.bytes[usize::from(*offset)..])
             .find(|datum| datum[0] != tag::NULL)?;
-        // The first tag, the number of further ones, the length that the first stands for, and the bytes of the scale.
-        let (first_tag, further, least_length, scale_bytes) = match first[0] {
-            tag::INT32..=tag::INT32_END => (tag::INT32, 4, 0, 0),
-            tag::INT64..=tag::INT64_END => (tag::INT64, 8, 0, 0),
-            tag::NUMERIC..=tag::NUMERIC_END => (tag::NUMERIC, 8, 0, 1),
-            tag::DATE => (tag::DATE, 0, 4, 0),
-            tag @ (tag::TIMESTAMP | tag::TIMESTAMPTZ) => (tag, 0, 8, 0),
-            _ => return None,
-        };
-        let (scale, mut nulls) = (first[1], 0);
+        let nulls = match first[0] {
+            tag::INT32..=tag::INT32_END => {
+                self.read_integers(offsets, tag::INT32, 0..=4, &[], values)
+            }
+            tag::INT64..=tag::INT64_END => {
+                self.read_integers(offsets, tag::INT64, 0..=8, &[], values)
+            }
+            tag::NUMERIC..=tag::NUMERIC_END => {
+                self.read_integers(offsets, tag::NUMERIC, 0..=8, &[first[1]], values)
+            }
+            tag::DATE => self.read_integers(offsets, tag::DATE, 4..=4, &[], values),
+            tag @ (tag::TIMESTAMP | tag::TIMESTAMPTZ) => {
+                self.read_integers(offsets, tag, 8..=8, &[], values)
+            }
+            _ => None,
+        }?;
+        Some((RowRef { bytes: first }.column(0), nulls))
+    }
+
+    /// The tags from `first_tag` on stand for these lengths, and `scale` must follow them. Returns the NULLs.
+    #[inline(always)]
+    fn read_integers(
+        &self,
+        offsets: &Offsets,
+        first_tag: u8,
+        lengths: RangeInclusive<usize>,
+        scale: &[u8],
+        values: &mut [i64; BLOCK_ROWS],
+    ) -> Option<u64> {
+        let mut nulls = 0;
         for (row, (value, offset)) in values.iter_mut().zip(offsets).enumerate() {
             let datum = &self.bytes[usize::from(*offset)..usize::from(*offset) + PADDING.len()];
-            let length = datum[0].wrapping_sub(first_tag);
-            if length <= further && (scale_bytes == 0 || datum[1] == scale) {
-                *value = load(
-                    &datum[1 + scale_bytes..],
-                    least_length + usize::from(length),
-                );
+            let length = lengths.start() + usize::from(datum[0].wrapping_sub(first_tag));
+            if length <= *lengths.end()
+                && let Some(body) = datum[1..].strip_prefix(scale)
+            {
+                *value = load(body, length);
             } else if datum[0] == tag::NULL {
                 nulls |= 1 << row;
             } else {
                 return None;
             }
         }
-        Some((RowRef { bytes: first }.column(0), nulls))
+        Some(nulls)
     }
 
     /// Writes the packed bytes that are needed of a row.

@@ -19,15 +19,17 @@ const CHILDREN: usize = CHILDREN_MAX * 3 / 4;
 
 pub(in crate::operator::range_join) struct TreeBuilder {
     order: Order,
-    runs: BinaryHeap<Run>,
+    runs: BinaryHeap<SortedRun>,
     /// The nodes that have no parent yet, by their height.
     levels: Vec<Vec<Child>>,
 }
 
 /// At least one entry, the least last. The run with the least entry is the greatest.
-struct Run {
+struct SortedRun {
     entries: Vec<Entry>,
     order: Order,
+    /// The abbreviated key of the least entry, which the heap compares without a cache miss.
+    least_key: i64,
 }
 
 impl TreeBuilder {
@@ -43,9 +45,15 @@ impl TreeBuilder {
     pub fn add_run(&mut self, mut entries: Vec<Entry>, tally: &mut Tally) {
         let order = self.order;
         tally.steps += entries.len();
-        entries.sort_unstable_by(|(a, _), (b, _)| order.against(a)(b));
-        if !entries.is_empty() {
-            self.runs.push(Run { entries, order });
+        // The second sort takes one pass unless some abbreviated keys are equal.
+        entries.sort_by_cached_key(|(item, _)| !order.abbreviated_key(item));
+        entries.sort_by(|(a, _), (b, _)| order.against(a)(b));
+        if let Some((least, _)) = entries.last() {
+            self.runs.push(SortedRun {
+                least_key: order.abbreviated_key(least),
+                entries,
+                order,
+            });
         }
     }
 
@@ -114,7 +122,7 @@ fn into_child(node: Node, order: Order) -> Child {
     Child::new(least.clone(), node, order)
 }
 
-impl Run {
+impl SortedRun {
     #[inline]
     fn least(&self) -> &Item {
         &self.entries.last().expect("a run has an entry").0
@@ -125,28 +133,34 @@ impl Run {
         if self.entries.len().max(LEAF_ITEMS_MAX) < self.entries.capacity() / 2 {
             self.entries.shrink_to_fit();
         }
+        if let [.., (next, _), _] = &self.entries[..] {
+            self.least_key = self.order.abbreviated_key(next);
+        }
         self.entries.pop().expect("a run has an entry")
     }
 }
 
-impl Ord for Run {
+impl Ord for SortedRun {
     #[inline]
-    fn cmp(&self, other: &Run) -> Ordering {
-        self.order.against(self.least())(other.least())
+    fn cmp(&self, other: &SortedRun) -> Ordering {
+        other
+            .least_key
+            .cmp(&self.least_key)
+            .then_with(|| self.order.against(self.least())(other.least()))
     }
 }
 
-impl PartialOrd for Run {
+impl PartialOrd for SortedRun {
     #[inline]
-    fn partial_cmp(&self, other: &Run) -> Option<Ordering> {
+    fn partial_cmp(&self, other: &SortedRun) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Run {
-    fn eq(&self, other: &Run) -> bool {
+impl PartialEq for SortedRun {
+    fn eq(&self, other: &SortedRun) -> bool {
         self.least() == other.least()
     }
 }
 
-impl Eq for Run {}
+impl Eq for SortedRun {}

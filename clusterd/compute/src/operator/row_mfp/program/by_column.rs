@@ -20,7 +20,7 @@ impl Program {
             Step::Call(call) => QUICK_FUNCTIONS
                 .iter()
                 .any(|prefix| call.func.name().starts_with(prefix)),
-            Step::Map(_) | Step::Filter(_) => false,
+            Step::Map(_) | Step::Case(..) | Step::Any(_) | Step::Filter(_) => false,
             Step::Arithmetic(..)
             | Step::Widen(..)
             | Step::Test(_)
@@ -58,9 +58,12 @@ impl Step {
             Step::Test(test) | Step::Compare(test) => {
                 return test.true_rows(columns).map(Column::Test);
             }
-            Step::Arithmetic(op, x, y) => {
-                op.of_vectors(columns[*x].as_vector()?, columns[*y].as_vector()?)
-            }
+            Step::Arithmetic(op, x, y) => match &columns[*y] {
+                Column::Constant(Datum::Interval(span)) => {
+                    op.of_timestamps(columns[*x].as_vector()?, span)
+                }
+                y => op.of_vectors(columns[*x].as_vector()?, y.as_vector()?),
+            },
             Step::Widen(op, x) => op.of_vector(columns[*x].as_vector()?),
             Step::Choose { when, then, els } => {
                 let Column::Test(when) = columns[*when] else {
@@ -68,7 +71,7 @@ impl Step {
                 };
                 Column::choose(when, &columns[*then], &columns[*els])
             }
-            Step::Call(_) | Step::Map(_) | Step::Filter(_) => None,
+            Step::Call(_) | Step::Map(_) | Step::Case(..) | Step::Any(_) | Step::Filter(_) => None,
         };
         vector.map(Column::Vector)
     }
@@ -81,7 +84,7 @@ impl Step {
         failed: &mut RowMask,
         arena: &'a RowArena,
     ) -> Column<'a> {
-        let (mut slots, mut operands) = (vec![Datum::Null; columns.len()], self.operands());
+        let (mut slots, mut operands) = (vec![Datum::Null; columns.len() + 1], self.operands());
         operands.retain(|slot| {
             columns[*slot].read(0, &mut slots[*slot]);
             !matches!(columns[*slot], Column::Constant(_))
@@ -91,8 +94,9 @@ impl Step {
             for slot in &operands {
                 columns[*slot].read(row, &mut slots[*slot]);
             }
-            match self.run(ctx, &slots, &mut values[row..], arena) {
+            match self.run(columns.len(), ctx, &mut slots, arena) {
                 Some(StepOutcome::Value) => {
+                    values[row] = slots[columns.len()];
                     true_rows |= RowMask::from(values[row].is_true()) << row
                 }
                 Some(StepOutcome::Passed) => true_rows |= 1 << row,
@@ -114,7 +118,9 @@ impl Step {
             Step::Call(call) => call.args[..].into(),
             Step::Test(test) | Step::Compare(test) => test.operands().collect(),
             Step::Choose { when, then, els } => smallvec![*when, *then, *els],
-            Step::Map(_) | Step::Filter(_) => unreachable!("the program suits blocks"),
+            Step::Map(_) | Step::Case(..) | Step::Any(_) | Step::Filter(_) => {
+                unreachable!("the program suits blocks")
+            }
         }
     }
 }
