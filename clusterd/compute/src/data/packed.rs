@@ -68,13 +68,12 @@ impl<'a> Entry<'a> {
     }
 
     fn write(&self, out: &mut Vec<u8>) {
-        match self.header() {
-            [row, children, count] if row | children | count < 0x80 => {
-                append(out, &[row as u8, children as u8, count as u8])
+        for mut number in self.header() {
+            while number >= 0x80 {
+                out.push(number as u8 | 0x80);
+                number >>= 7;
             }
-            numbers => numbers
-                .into_iter()
-                .for_each(|number| write_varint(number, out)),
+            out.push(number as u8);
         }
         append(out, self.row.as_bytes());
         append(out, self.children.0);
@@ -101,14 +100,6 @@ fn short_varint(bytes: &[u8]) -> Option<(usize, &[u8])> {
         }
         _ => None,
     }
-}
-
-fn write_varint(mut number: u128, out: &mut Vec<u8>) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
 }
 
 fn varint_len(number: u128) -> usize {

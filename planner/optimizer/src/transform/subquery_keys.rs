@@ -16,10 +16,10 @@
 //!
 //! It does not pay if a side is unique in the join's key, because there are few pairs then.
 
-use super::equivalences::{input_of, offsets};
 use crate::mir_mfp::{MirMfp, below_block, select};
 use crate::transform::comparisons::with_conjuncts;
 use crate::transform::cse::node_count;
+use crate::transform::equivalences::{input_of, offsets};
 use crate::transform::facts::{equal_is_identical, is_negated};
 use crate::transform::inline_lets::{bind, count_uses, is_local, unique_locals};
 use crate::transform::join_cut::UnsplitJoin;
