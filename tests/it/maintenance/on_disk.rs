@@ -271,3 +271,11 @@ fn the_golden_checkpoint_resumes() {
         soon(&sql, &format!("select sum(disk_bytes) from {states}"), "0").await;
     });
 }
+
+/// Such a dataflow reads files, although its own state has no budget.
+#[tokio::test]
+async fn the_dataflow_of_a_query_reads_views_on_disk() {
+    let (_node, sql) = with_checkpoint(|launch| launch).await;
+    all(&sql, &["set clusterd.execution = 'dataflow'"]).await;
+    assert_right(&sql).await;
+}

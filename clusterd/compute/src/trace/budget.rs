@@ -58,6 +58,18 @@ impl ViewStorage {
             .store(bytes.unwrap_or(usize::MAX), Relaxed);
     }
 
+    pub(super) fn store(&self) -> &dyn Store {
+        &*self.store
+    }
+
+    /// Has another thread run the task.
+    pub(super) fn spawn(&self, kind: JobKind, task: Task) {
+        let threads_max = self.workers.load(Relaxed) + SPARE_THREADS;
+        if let Some(thread) = self.queues[kind as usize].push(task, threads_max) {
+            self.store.spawn(thread);
+        }
+    }
+
     /// The memory that counts towards the budget.
     pub fn used_bytes(&self) -> usize {
         self.used_bytes.load(Relaxed)
@@ -136,17 +148,9 @@ impl WorkerBudget {
 
     pub(super) fn new_files(&self) -> Arc<DataflowFiles> {
         Arc::new(DataflowFiles::new(
-            Arc::clone(&self.storage.store),
+            Arc::clone(&self.storage),
             Arc::clone(&self.has_failure),
         ))
-    }
-
-    /// Has another thread run the task.
-    pub(super) fn spawn(&self, kind: JobKind, task: Task) {
-        let threads_max = self.storage.workers.load(Relaxed) + SPARE_THREADS;
-        if let Some(thread) = self.storage.queues[kind as usize].push(task, threads_max) {
-            self.storage.store.spawn(thread);
-        }
     }
 
     pub(super) fn pause(&self, dataflow: usize) -> PauseGuard {

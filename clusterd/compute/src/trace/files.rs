@@ -3,13 +3,14 @@
 //! An error of the disk never becomes a row or an error row. The operator that has met it waits for
 //! ever with its capability, and the worker ends the dataflow together with its importers.
 
+use super::budget::ViewStorage;
 use parts::{Block, Caching, Extent, NewFile, Part, Result, Sizes, Store};
 use repr::{SqlError, SqlState};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 pub struct DataflowFiles {
-    store: Arc<dyn Store>,
+    storage: Arc<ViewStorage>,
     failure: OnceLock<SqlError>,
     /// Tells the worker to look for failures.
     has_news: Arc<AtomicBool>,
@@ -17,13 +18,17 @@ pub struct DataflowFiles {
 }
 
 impl DataflowFiles {
-    pub(super) fn new(store: Arc<dyn Store>, has_news: Arc<AtomicBool>) -> DataflowFiles {
+    pub(super) fn new(storage: Arc<ViewStorage>, has_news: Arc<AtomicBool>) -> DataflowFiles {
         DataflowFiles {
-            store,
+            storage,
             failure: OnceLock::new(),
             has_news,
             is_closed: AtomicBool::new(false),
         }
+    }
+
+    pub(super) fn storage(&self) -> &ViewStorage {
+        &self.storage
     }
 
     /// The first error.
@@ -48,7 +53,8 @@ impl DataflowFiles {
 impl Store for DataflowFiles {
     /// Damage ends the dataflow that owns the block, whoever has read it.
     fn block(&self, part: &Part, extent: Extent, caching: Caching) -> Result<Arc<Block>> {
-        self.store
+        self.storage
+            .store()
             .block(part, extent, caching)
             .inspect_err(|error| {
                 if error.sqlstate == SqlState::DATA_CORRUPTED {
@@ -64,14 +70,14 @@ impl Store for DataflowFiles {
                 "the dataflow has been dropped",
             ));
         }
-        self.store.create()
+        self.storage.store().create()
     }
 
     fn sizes(&self) -> Sizes {
-        self.store.sizes()
+        self.storage.store().sizes()
     }
 
     fn spawn(&self, work: Box<dyn FnOnce() + Send>) {
-        self.store.spawn(work);
+        self.storage.store().spawn(work);
     }
 }

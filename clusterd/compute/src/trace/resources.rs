@@ -110,8 +110,7 @@ impl Resources {
         let (files, waker) = (Arc::clone(store), Arc::clone(&operator.waker));
         let job = Job(Arc::default());
         let slot = Arc::clone(&job.0);
-        let budget = self.footprint.budget().expect("files come with a budget");
-        budget.spawn(
+        store.storage().spawn(
             kind,
             Box::new(move || {
                 let store: Arc<dyn Store> = files.clone();
