@@ -13,6 +13,8 @@ use repr::{ColumnType, Datum, SqlType};
 /// The comparisons that are true on one side of a value, or at it.
 const BOUNDING: [&str; 5] = ["lt", "le", "eq", "ge", "gt"];
 const OTHERS: [&str; 3] = ["ne", "is_distinct_from", "is_not_distinct_from"];
+/// Each element of an array adds boundaries to every row.
+const CONSTANT_ELEMENTS_MAX: usize = 100;
 const DIFFERENCES: [&str; 3] = ["date_mi", "timestamp_mi", "timestamptz_mi"];
 
 /// `time <op> value`, where the value does not depend on the time.
@@ -233,16 +235,40 @@ pub(super) fn deciding_comparisons(
     let (("any" | "all", op), [value, array]) = (name.split_once('_')?, args) else {
         return None;
     };
-    let ("make_array", elements) = parts(array)? else {
-        return None;
-    };
-    let is_flat = elements.iter().all(|e| e.typ(types).ty.element().is_none());
-    (is_flat && (BOUNDING.contains(&op) || op == "ne")).then(|| {
+    let elements = elements(array, types)?;
+    (BOUNDING.contains(&op) || op == "ne").then(|| {
         elements
             .iter()
             .map(|element| compare(op, value.clone(), element.clone()))
             .collect()
     })
+}
+
+/// The elements of an array that is a constant or written out, also under a cast.
+fn elements(array: &ScalarExpr, types: &[ColumnType]) -> Option<Vec<ScalarExpr>> {
+    let ty = array.typ(types).ty.element()?;
+    if let Some(Datum::Array(values)) = array.as_literal() {
+        let literals = Vec::from_iter(
+            values
+                .iter()
+                .map(|value| ScalarExpr::literal(value, ty.clone())),
+        );
+        return (literals.len() <= CONSTANT_ELEMENTS_MAX).then_some(literals);
+    }
+    match parts(array)? {
+        ("make_array", all) if all.iter().all(|e| e.typ(types).ty.element().is_none()) => {
+            Some(all.to_vec())
+        }
+        ("cast_elements", [input, name]) => {
+            let cast = Func::by_name(name.as_literal()?.unwrap_str())?;
+            let each = elements(input, types)?.into_iter();
+            Some(
+                each.map(|e| ScalarExpr::call(cast, vec![e], ty.clone()))
+                    .collect(),
+            )
+        }
+        _ => None,
+    }
 }
 
 /// The outermost CASE, COALESCE, LEAST or GREATEST whose value changes with the time.
