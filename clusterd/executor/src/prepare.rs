@@ -9,6 +9,7 @@ pub mod authorize;
 pub mod compile;
 pub mod named;
 pub mod params;
+pub mod settings;
 
 use crate::transaction::snapshot::{barrier_point, planning_point};
 use authorize::{AuthorizationPhase, check_cluster};
@@ -59,6 +60,8 @@ pub enum Sources {
 #[derive(Clone, Copy)]
 pub struct Preparer<'a> {
     attempt: &'a Attempt<'a>,
+    /// Whether expressions over settings become parameters.
+    lifts_settings: bool,
 }
 
 impl Preparer<'_> {
@@ -94,8 +97,10 @@ impl Preparer<'_> {
                     format!("target lists can have at most {RESULT_COLUMNS_MAX} entries"),
                 ));
             }
+            // A plan for `Sources::Tables` runs only once.
+            let adds_params = self.lifts_settings && sources == Sources::Any && !reads_clock;
             let options = CompileOptions {
-                now_param: (!reads_clock).then_some(param_types.len()),
+                client_params: adds_params.then_some(param_types.len()),
                 ..self.options(sources)
             };
             let (compiled, volatile) = compile(plan, values, options)?;
@@ -200,7 +205,7 @@ impl Preparer<'_> {
             execution,
             inline_materialized,
             transient: self.attempt.adapter.transient_id(),
-            now_param: None,
+            client_params: None,
         }
     }
 
@@ -281,7 +286,10 @@ fn plan_source(
 }
 
 pub fn preparer<'a>(attempt: &'a Attempt<'_>) -> Preparer<'a> {
-    Preparer { attempt }
+    Preparer {
+        attempt,
+        lifts_settings: true,
+    }
 }
 
 pub fn parse(attempt: &Attempt<'_>, sql: &str) -> Result<Vec<Parsed>> {

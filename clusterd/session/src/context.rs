@@ -1,6 +1,7 @@
 //! The session state on which plans and results depend: user, database and settings.
 
 use crate::settings::Settings;
+use crate::statement::setting_params::SettingParamCache;
 use catalog::Catalog;
 use catalog::session::Session;
 use optimizer::optimize::Execution;
@@ -39,6 +40,7 @@ pub struct Context {
     acts_as: Option<(String, RoleId)>,
     /// The schema of the session's temporary objects, and when its creation was committed.
     temporary_schema: Option<(SchemaId, Timestamp)>,
+    setting_params: SettingParamCache,
 }
 
 impl Context {
@@ -61,6 +63,7 @@ impl Context {
             derived_at: None,
             acts_as: None,
             temporary_schema: None,
+            setting_params: SettingParamCache::default(),
         };
         context.derive();
         context
@@ -120,6 +123,10 @@ impl Context {
     /// `session_user`: the client's, unless a superuser has changed it.
     pub fn session_role(&self) -> &str {
         self.settings.known("session_authorization")
+    }
+
+    pub fn setting_params(&self) -> &SettingParamCache {
+        &self.setting_params
     }
 
     /// How ENV knows the session.

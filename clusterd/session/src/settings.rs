@@ -1033,10 +1033,12 @@ impl Settings {
     }
 
     /// Hashes the settings that plans may depend on. Plans do not depend on transaction modes, nor
-    /// on settings that are only accepted for compatibility.
+    /// on settings that are only accepted for compatibility. Custom settings and claims are
+    /// parameters of plans.
     pub fn hash_values(&self, hasher: &mut impl Hasher) {
         let kept = SETTINGS.iter().filter(|def| {
-            !def.name.starts_with("transaction_") && def.name != "clusterd.isolation"
+            !def.name.starts_with("transaction_")
+                && !["clusterd.isolation", "clusterd.claims"].contains(&def.name)
         });
         kept.for_each(|def| self.value(def).hash(hasher));
     }

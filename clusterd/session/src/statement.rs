@@ -12,6 +12,7 @@ pub mod params;
 pub mod portal;
 pub mod prepared;
 pub mod scan;
+pub mod setting_params;
 pub mod subscription;
 pub mod values;
 pub mod values_row;

@@ -192,6 +192,36 @@ fn applications_keep_settings_of_their_own() {
 }
 
 #[test]
+fn sessions_with_different_custom_settings_share_plans() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table t (k int primary key, v text); insert into t values (1, 'a'), (2, 'b');
+            create function me() returns int language sql return (current_setting('app.claims', true)::jsonb ->> 'sub')::int;
+            create view own as select v from t where k = (select me())";
+        let unset = node.sql_after(setup).await;
+        let first = node.sql_after(r#"set app.claims = '{"sub": 1}'"#).await;
+        let second = node.sql_after(r#"set app.claims = '{"sub": 2}'"#).await;
+        let plans = || node.server.metrics().unwrap()["clusterd_statements_planned_total"];
+        let own = "select v from own";
+        assert_eq!(column(&first, own).await, "a");
+        let before = plans();
+        assert_eq!(column(&second, own).await, "b");
+        assert_eq!(column(&first, own).await, "a");
+        assert_eq!(column(&unset, own).await, "");
+        assert_eq!(plans(), before);
+
+        let required = "select current_setting('app.claims')";
+        assert_eq!(column(&first, required).await, r#"{"sub": 1}"#);
+        assert_eq!(unset.state(required).await, "42704");
+
+        first.run("set app.claims = 'no JSON'").await.expect("set");
+        assert_eq!(first.state(own).await, "22P02");
+        let guarded = "select max(case when k > 2 then me() else k end) from t";
+        assert_eq!(column(&first, guarded).await, "2");
+    });
+}
+
+#[test]
 fn http_requests_have_parameters() {
     let node = Node::start();
     let ask =

@@ -22,9 +22,10 @@ use session::statement::compiled::{
     CompiledWith, DmlKind, NowParam, UpdatedRows,
 };
 use session::statement::cost::has_costly_constants;
+use session::statement::setting_params::SettingParams;
 use session::statement::values::StatementValues;
 use session::statement::values_row::ValuesRow;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -38,8 +39,9 @@ pub struct CompileOptions {
     pub execution: Execution,
     pub inline_materialized: bool,
     pub transient: GlobalId,
-    /// The first free parameter, if a write may take `now()` as that.
-    pub now_param: Option<usize>,
+    /// The number of the client's parameters, if the plan may have further ones: `now()` in a write,
+    /// and expressions over settings. `None`: these values are constants in the plan.
+    pub client_params: Option<usize>,
 }
 
 /// The queries of views and the keys of indexes, planned from the SQL in the catalog.
@@ -47,6 +49,7 @@ pub struct CompileOptions {
 pub struct ViewDefinitions<'a> {
     /// The values of the statement that reads the views. Dataflows that are maintained need none.
     values: Option<&'a StatementValues<'a>>,
+    setting_params: Option<&'a RefCell<SettingParams>>,
     /// Whether one of the values is valid only for this statement.
     volatile: Cell<bool>,
     /// Whether the views are read at times at which the catalog's constraints may not hold.
@@ -57,6 +60,7 @@ impl<'a> ViewDefinitions<'a> {
     pub fn of(values: &'a StatementValues<'a>, any_time: bool) -> Self {
         ViewDefinitions {
             values: Some(values),
+            setting_params: None,
             any_time,
             volatile: Cell::new(false),
         }
@@ -74,6 +78,9 @@ impl<'a> ViewDefinitions<'a> {
 impl Definitions for ViewDefinitions<'_> {
     fn query(&self, catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Arc<Mir>, SqlError> {
         let mut mir = planner::statement::plan_ordered_query(catalog, id, sql, self.any_time)?;
+        if let Some(params) = self.setting_params {
+            params.borrow_mut().lift(&mut mir);
+        }
         if let Some(values) = self.values {
             self.volatile
                 .set(values.put_into_view(&mut mir) | self.volatile.get());
@@ -104,20 +111,24 @@ pub fn compile(
     values: &StatementValues<'_>,
     options: CompileOptions,
 ) -> Result<(Compiled, bool)> {
-    let mut compiler = Compiler {
-        values,
-        options,
-        skipped: BTreeSet::new(),
-        any_time: false,
-        volatile: false,
-    };
+    let mut compiler = Compiler::new(values, options);
     let now_param = options
-        .now_param
+        .client_params
         .filter(|index| lift_now(&mut plan, *index));
     let mut compiled = compiler.compile(plan)?;
     if let (Some(index), Compiled::Dml(dml)) = (now_param, &mut compiled) {
         let fixed = compiler.volatile.then_some(values.now);
         Arc::get_mut(dml).expect("it is new").now = Some(NowParam { index, fixed });
+    }
+    let params = compiler.setting_params.map(RefCell::into_inner);
+    let params = params.filter(|params| !params.is_empty()).map(Arc::new);
+    match &mut compiled {
+        Compiled::Select(select) => {
+            Arc::get_mut(select).expect("it is new").setting_params = params
+        }
+        Compiled::Dml(dml) => Arc::get_mut(dml).expect("it is new").setting_params = params,
+        Compiled::With(with) => Arc::get_mut(with).expect("it is new").setting_params = params,
+        Compiled::Plan(_) => {}
     }
     Ok((compiled, compiler.volatile))
 }
@@ -155,15 +166,9 @@ pub fn compile_dataflow(
         execution: Execution::Dataflow,
         inline_materialized: false,
         transient,
-        now_param: None,
+        client_params: None,
     };
-    let mut compiler = Compiler {
-        values,
-        options,
-        skipped: BTreeSet::new(),
-        any_time: false,
-        volatile: false,
-    };
+    let mut compiler = Compiler::new(values, options);
     let finishing = Finishing::trivial(mir.arity());
     let exec = compiler.select(mir, finishing, None)?;
     Ok(exec)
@@ -177,11 +182,9 @@ pub fn compile_without(
     options: CompileOptions,
 ) -> Result<Compiled> {
     let mut compiler = Compiler {
-        values,
-        options,
         skipped: skipped.clone(),
-        any_time: false,
-        volatile: false,
+        setting_params: None,
+        ..Compiler::new(values, options)
     };
     compiler.compile(Plan::Query(QueryPlan::Select(plan.clone())))
 }
@@ -194,9 +197,23 @@ struct Compiler<'a> {
     /// The statement has AS OF.
     any_time: bool,
     volatile: bool,
+    setting_params: Option<RefCell<SettingParams>>,
 }
 
-impl Compiler<'_> {
+impl<'a> Compiler<'a> {
+    fn new(values: &'a StatementValues<'a>, options: CompileOptions) -> Self {
+        Compiler {
+            values,
+            options,
+            skipped: BTreeSet::new(),
+            any_time: false,
+            volatile: false,
+            setting_params: options
+                .client_params
+                .map(|count| RefCell::new(SettingParams::after(count))),
+        }
+    }
+
     fn compile(&mut self, plan: Plan) -> Result<Compiled> {
         Ok(match plan {
             Plan::Query(QueryPlan::Select(mut select)) => {
@@ -222,6 +239,7 @@ impl Compiler<'_> {
                     unoptimized,
                     effects: select.effects,
                     desc: Arc::new(select.desc),
+                    setting_params: None,
                 }))
             }
             Plan::Write(WritePlan::Insert(mut p)) => {
@@ -358,6 +376,7 @@ impl Compiler<'_> {
             finds_locked: false,
             reads_time,
             now: None,
+            setting_params: None,
         })
     }
 
@@ -388,10 +407,16 @@ impl Compiler<'_> {
         finishing: Finishing,
         rows_max: Option<ScalarExpr>,
     ) -> Result<SelectExec> {
+        if let Some(params) = &mut self.setting_params {
+            params.get_mut().lift(&mut mir);
+        }
         self.volatile |= self.values.put_into(&mut mir);
         let view = self.values.view;
         let cluster = view.cluster(None).map(|c| c.id);
-        let definitions = ViewDefinitions::of(self.values, self.any_time);
+        let definitions = ViewDefinitions {
+            setting_params: self.setting_params.as_ref(),
+            ..ViewDefinitions::of(self.values, self.any_time)
+        };
         let mut oracle = CatalogOracle::new(view.catalog, &definitions);
         oracle.hidden.clone_from(self.values.hidden);
         oracle.built = Some(self.values.built);

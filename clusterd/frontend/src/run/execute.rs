@@ -6,6 +6,7 @@ use super::{copy, cursor, explain, write};
 use ddl::admin;
 use executor::prepare::authorize::AuthorizationPhase;
 use executor::prepare::params::named_params;
+use executor::prepare::settings::bind_settings;
 use executor::prepare::{self, current_plan};
 use executor::query::advance::advance;
 use executor::query::{self, does_without_cluster};
@@ -64,6 +65,8 @@ pub(super) async fn execute(
     } else {
         params.relabeled(&current.param_types)?
     };
+    let (current, params) = bind_settings(attempt, current, params, &point)?;
+    let params = &*params;
     if let Compiled::Dml(dml) = &current.compiled
         && dml.links
         && attempt.txn.is_in_round()

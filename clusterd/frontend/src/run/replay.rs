@@ -23,6 +23,7 @@ use catalog::Catalog;
 use ddl::replay_ddl;
 use executor::introspection::shows_activity;
 use executor::prepare::authorize::AuthorizationPhase;
+use executor::prepare::settings::complete_params;
 use executor::prepare::{self, Sources, current_plan};
 use executor::query::{rows_before_calls, select_rows};
 use session::Attempt;
@@ -421,11 +422,19 @@ async fn step_again(
             let Compiled::Select(select) = &again.compiled else {
                 return Ok(false);
             };
+            let Some(params) = &complete_params(attempt, select.setting_params.as_ref(), params)
+            else {
+                return Ok(false);
+            };
             let rows = select_rows(attempt, select, params, point).await?;
             hash_of(&rows) == *hash
         }
         Answer::Locked { params, hash } => {
             let Compiled::Select(select) = &again.compiled else {
+                return Ok(false);
+            };
+            let Some(params) = &complete_params(attempt, select.setting_params.as_ref(), params)
+            else {
                 return Ok(false);
             };
             locks_of(&old.compiled) == locks_by_catalog(select)

@@ -1,5 +1,6 @@
 //! Optimized plans with parameters, which can be executed repeatedly.
 
+use super::setting_params::SettingParams;
 use crate::statement::cost::{SMALL_ROWS, is_small};
 use crate::statement::values_row::ValuesRow;
 use optimizer::optimize::{SelectExec, SelectPath, looks_into_catalog};
@@ -34,6 +35,8 @@ pub struct CompiledWith {
     pub after: Vec<CompiledPart>,
     /// The tables to which it writes.
     pub tables: Vec<GlobalId>,
+    /// See [`Compiled::setting_params`].
+    pub setting_params: Option<Arc<SettingParams>>,
 }
 
 /// A data-modifying WITH query, or one that locks rows.
@@ -73,6 +76,7 @@ impl CompiledWith {
             main,
             after,
             tables: vec![],
+            setting_params: None,
         };
         let tables = with.parts().flat_map(|part| match part {
             Compiled::Dml(dml) => std::slice::from_ref(&dml.table),
@@ -114,6 +118,8 @@ pub struct CompiledSelect {
     pub unoptimized: Option<Box<SelectPlan>>,
     pub effects: Vec<Effect>,
     pub desc: Arc<RelationDesc>,
+    /// See [`Compiled::setting_params`].
+    pub setting_params: Option<Arc<SettingParams>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,6 +160,8 @@ pub struct CompiledDml {
     pub reads_time: bool,
     /// If `exec` takes `now()` as a parameter, so that later statements can use the plan, too.
     pub now: Option<NowParam>,
+    /// See [`Compiled::setting_params`].
+    pub setting_params: Option<Arc<SettingParams>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -241,6 +249,16 @@ impl Compiled {
         match self {
             Compiled::Plan(plan) => Some(plan),
             Compiled::Select(_) | Compiled::Dml(_) | Compiled::With(_) => None,
+        }
+    }
+
+    /// The parameters that come from settings. Only a whole statement has them, for all its parts.
+    pub fn setting_params(&self) -> Option<&Arc<SettingParams>> {
+        match self {
+            Compiled::Select(select) => select.setting_params.as_ref(),
+            Compiled::Dml(dml) => dml.setting_params.as_ref(),
+            Compiled::With(with) => with.setting_params.as_ref(),
+            Compiled::Plan(_) => None,
         }
     }
 

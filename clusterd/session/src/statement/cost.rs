@@ -66,7 +66,9 @@ pub fn is_cheap(expr: &ScalarExpr) -> bool {
         "float4",
         "float8",
     ];
-    const OTHERS: [&str; 26] = [
+    const OTHERS: [&str; 28] = [
+        "with_operands",
+        "operand",
         "bpchareq",
         "key_canonical",
         "make_record",

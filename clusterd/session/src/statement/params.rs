@@ -30,11 +30,15 @@ impl From<Vec<(Row, SqlType)>> for Params {
 }
 
 impl Params {
-    /// The first `index` parameters, and one that the plan has in addition to the client's.
+    /// The same with a value at `index`: the parameter that follows the client's.
     pub fn with(&self, index: usize, value: Datum<'_>, ty: SqlType) -> Params {
         let own = self.values.iter().take(index).cloned();
+        let of_settings = self.values.iter().skip(index + 1).cloned();
         Params {
-            values: own.chain([(Row::pack_slice(&[value]), ty)]).collect(),
+            values: own
+                .chain([(Row::pack_slice(&[value]), ty)])
+                .chain(of_settings)
+                .collect(),
             names: self.names.clone(),
             literals: vec![],
             fetch_rows: self.fetch_rows,

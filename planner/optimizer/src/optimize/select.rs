@@ -166,14 +166,14 @@ fn choose(
     options: &SelectOptions,
 ) -> Result<SelectExec, SqlError> {
     let first = options.keep();
-    let param_count = param_count(&mir);
+
     let mut chooser = Chooser {
         catalog,
         options,
         finishing,
         made_from: BTreeSet::new(),
         footprint: Footprint::default(),
-        param_count,
+        param_count: 0,
     };
     let logical = chooser.logical(mir.clone(), first)?;
     if let Some(exec) = chooser.without_operators(logical.clone())? {
@@ -325,6 +325,8 @@ impl Chooser<'_> {
     fn logical(&mut self, mir: Mir, keep: KeepViews) -> Result<Mir, SqlError> {
         let (mir, inlined) = inline_views(mir, self.catalog, keep)?;
         self.made_from.extend(inlined);
+        // Views have parameters if they read settings.
+        self.param_count = param_count(&mir);
         // The answer also depends on a table that is not read because its constraints tell the
         // answer.
         let named = mir.depends_on().into_iter();

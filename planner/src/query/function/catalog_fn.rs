@@ -501,16 +501,23 @@ fn current_setting(
     };
     let settings = qcx.session.settings;
     let lower = name.to_lowercase();
-    if !missing_ok && settings.are_known() && settings.get(&lower).is_none() {
-        let message = format!("unrecognized configuration parameter \"{name}\"");
-        let error = SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(at);
+    let message = format!("unrecognized configuration parameter \"{name}\"");
+    let error = SqlError::new(SqlState::UNDEFINED_OBJECT, message);
+    let is_required = !missing_ok && settings.are_known();
+    if is_required && settings.get(&lower).is_none() {
+        let error = error.at(at);
         return Err(match settings.similar(&lower) {
             Some(similar) => error.with_hint(did_you_mean_setting(&similar)),
             None => error,
         });
     }
     // The setting may have changed by the time the plan is reused or the view is read.
-    let value = HirScalar::Unmaterializable(Unmaterializable::Setting(lower));
+    let mut value = HirScalar::Unmaterializable(Unmaterializable::Setting(lower));
+    if is_required && name.contains('.') {
+        // Another session that uses the plan may lack a custom setting.
+        let missing = HirScalar::Literal(Err(error), SqlType::Text.nullable(true));
+        value = HirScalar::call("coalesce", vec![value, missing], SqlType::Text);
+    }
     Ok(Some(Typed::new(value, SqlType::Text)))
 }
 

@@ -112,6 +112,7 @@ fn expression(prepared: &Prepared) -> Option<ValuesRow> {
     let is_plain = prepared.scope.is_some()
         && !prepared.reads_catalog
         && select.effects.is_empty()
+        && select.setting_params.is_none()
         && select.exec.depends_on.is_empty()
         && select.limit.is_none()
         && select.offset.is_none()

@@ -1,0 +1,206 @@
+//! Expressions over settings as parameters, so that sessions with different settings share a plan.
+//!
+//! Each largest expression that reads a setting, and neither a column nor a parameter of the
+//! client, becomes a parameter:
+//!
+//! ```text
+//! owner = (current_setting('request.jwt.claims')::jsonb ->> 'sub')::uuid     ->     owner = $2
+//! ```
+//!
+//! These parameters follow the client's and the one that [`Params::with`] sets. They are evaluated
+//! before each execution. A parameter cannot stand for an error, and the plan might never have
+//! evaluated the expression. So if one fails, the statement is compiled again with its settings as
+//! constants.
+
+use super::cost::is_cheap;
+use super::params::Params;
+use plan::scalar::{EvalCtx, Unmaterializable};
+use plan::{Mir, ScalarExpr};
+use repr::{Datum, FormatCtx, Row, RowArena, SqlType};
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The number of plans for which a session keeps the values.
+const CACHED_PLANS_MAX: usize = 16;
+/// Larger values are not kept, because the cache does not count towards the session's memory.
+const CACHED_BYTES_MAX: usize = 1024;
+
+type Values = Vec<(Row, SqlType)>;
+
+/// The parameters of a plan that come from settings.
+#[derive(Debug)]
+pub struct SettingParams {
+    /// The index of the first one.
+    first: usize,
+    exprs: Vec<ScalarExpr>,
+}
+
+impl SettingParams {
+    /// For a statement with this number of parameters.
+    pub fn after(client_params: usize) -> SettingParams {
+        SettingParams {
+            first: client_params + 1,
+            exprs: vec![],
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.exprs.is_empty()
+    }
+
+    /// Whether the evaluation cannot block the thread for long.
+    pub fn are_cheap(&self) -> bool {
+        self.exprs.iter().all(is_cheap)
+    }
+
+    /// Replaces the expressions over settings in a plan by parameters.
+    pub fn lift(&mut self, mir: &mut Mir) {
+        mir.visit_mut_post(&mut |node| {
+            planner::mir::visit_scalars_mut(node, &mut |expr| self.lift_scalar(expr));
+        });
+    }
+
+    /// As [`SettingParams::lift`], for an expression.
+    pub fn lift_scalar(&mut self, expr: &mut ScalarExpr) {
+        let mut reads_setting = false;
+        expr.visit(&mut |part| reads_setting |= setting_name(part).is_some());
+        if !reads_setting {
+            return;
+        }
+        if !is_closed(expr, false) {
+            return expr
+                .children_mut()
+                .into_iter()
+                .for_each(|child| self.lift_scalar(child));
+        }
+        let index = self
+            .exprs
+            .iter()
+            .position(|known| known == expr)
+            .unwrap_or_else(|| {
+                self.exprs.push(expr.clone());
+                self.exprs.len() - 1
+            });
+        *expr = ScalarExpr::Param(self.first + index, expr.typ(&[]).ty);
+    }
+
+    /// The values for these settings; `None` if an expression fails.
+    pub fn evaluate(&self, settings: &dyn planner::Settings, format: FormatCtx) -> Option<Values> {
+        // The values are cached, so a cast of `'now'` must fail here.
+        let ctx = EvalCtx::new(FormatCtx {
+            now: None,
+            ..format
+        });
+        let value = |expr: &ScalarExpr| {
+            let (mut bound, arena) = (expr.clone(), RowArena::new());
+            bound.visit_mut_post(&mut |part| {
+                if let Some(name) = setting_name(part) {
+                    let value = settings.get(name);
+                    *part = ScalarExpr::literal(
+                        value.as_deref().map_or(Datum::Null, Datum::String),
+                        SqlType::Text,
+                    );
+                }
+            });
+            let datum = plan::guarded(|| bound.eval(&ctx, &[], &arena)).ok()?;
+            Some((Row::pack_slice(&[datum]), expr.typ(&[]).ty))
+        };
+        self.exprs.iter().map(value).collect()
+    }
+
+    fn append(&self, client: &Params, values: &Values) -> Params {
+        let mut all = Vec::with_capacity(self.first + values.len());
+        all.extend(client.iter().take(self.first).cloned());
+        all.resize_with(self.first, || {
+            (Row::pack_slice(&[Datum::Null]), SqlType::Int64)
+        });
+        all.extend_from_slice(values);
+        Params {
+            values: all,
+            names: client.names.clone(),
+            literals: vec![],
+            fetch_rows: client.fetch_rows,
+        }
+    }
+}
+
+/// The values that a session has computed last. Parsing a token's claims for each statement would
+/// cost as much as a lookup.
+#[derive(Default)]
+pub struct SettingParamCache(Mutex<VecDeque<CachedValues>>);
+
+struct CachedValues {
+    of: Arc<SettingParams>,
+    generation: u64,
+    values: Values,
+}
+
+impl SettingParamCache {
+    /// The client's parameters, followed by those of `of`. Calls `evaluate` unless their values are
+    /// known for this generation of the settings.
+    pub fn complete(
+        &self,
+        of: &Arc<SettingParams>,
+        generation: u64,
+        client: &Params,
+        evaluate: impl FnOnce() -> Option<Values>,
+    ) -> Option<Params> {
+        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if cache
+            .front()
+            .is_some_and(|last| last.generation != generation)
+        {
+            cache.clear();
+        }
+        if let Some(cached) = cache.iter().find(|cached| Arc::ptr_eq(&cached.of, of)) {
+            return Some(of.append(client, &cached.values));
+        }
+        let values = evaluate()?;
+        let params = of.append(client, &values);
+        if values
+            .iter()
+            .map(|(value, _)| value.byte_len())
+            .sum::<usize>()
+            <= CACHED_BYTES_MAX
+        {
+            cache.truncate(CACHED_PLANS_MAX - 1);
+            cache.push_front(CachedValues {
+                of: Arc::clone(of),
+                generation,
+                values,
+            });
+        }
+        Some(params)
+    }
+}
+
+/// The setting that an expression is. Names such as `pg_listening_channels` stand for functions,
+/// whose values change while the settings stay the same.
+fn setting_name(expr: &ScalarExpr) -> Option<&str> {
+    let ScalarExpr::Unmaterializable(Unmaterializable::Setting(name)) = expr else {
+        return None;
+    };
+    (name.contains('.') || !name.starts_with("pg_")).then_some(name)
+}
+
+/// Whether settings alone decide the value. `has_operands`: the expression is in the body of a
+/// `with_operands` that is evaluated with it.
+fn is_closed(expr: &ScalarExpr, has_operands: bool) -> bool {
+    match expr {
+        ScalarExpr::Column(_) | ScalarExpr::Param(..) => false,
+        ScalarExpr::Literal(..) => true,
+        ScalarExpr::Unmaterializable(_) => setting_name(expr).is_some(),
+        ScalarExpr::If { .. } => expr
+            .children()
+            .into_iter()
+            .all(|child| is_closed(child, has_operands)),
+        ScalarExpr::Call { func, .. } if func.is_operand() => has_operands,
+        ScalarExpr::Call { func, args, .. } => {
+            let is_body = |index| func.is("with_operands") && index + 1 == args.len();
+            let mut args = args.iter().enumerate();
+            !func.def().reads_catalog
+                && !func.def().asks_session
+                && args.all(|(index, arg)| is_closed(arg, has_operands || is_body(index)))
+        }
+    }
+}
