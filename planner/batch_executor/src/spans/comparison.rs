@@ -184,7 +184,9 @@ impl<'k> KeyPart<'k> {
         let ScalarExpr::Call { func, args, ty } = peeled(side) else {
             return None;
         };
-        let widening = Widening::of(*func).filter(|_| self.is(&args[0]))?;
+        // The second argument of another function, such as `= ALL`, may have another type.
+        let is_comparison = ["eq", "ne", "lt", "le", "gt", "ge"].contains(&name);
+        let widening = Widening::of(*func).filter(|_| is_comparison && self.is(&args[0]))?;
         let value = vec![ScalarExpr::literal(value, ty.clone())];
         let narrowed = ScalarExpr::call(widening.inverse(), value, widening.from.clone());
         let temporary = RowArena::new();
