@@ -214,6 +214,7 @@ impl Printer<'_> {
             }
             Hir::Negate { .. } => "Negate".to_owned(),
             Hir::Threshold { .. } => "Threshold".to_owned(),
+            Hir::Barrier { .. } => "Barrier".to_owned(),
             Hir::Union { .. } => "Union".to_owned(),
             Hir::Recursive { id, kind, .. } => format!("Recursive{kind} l{id}"),
             Hir::Working { id, .. } => format!("Get l{id}"),
@@ -330,7 +331,8 @@ impl Printer<'_> {
             | Hir::Distinct { input }
             | Hir::TopK { input, .. }
             | Hir::Negate { input }
-            | Hir::Threshold { input } => self.columns(input),
+            | Hir::Threshold { input }
+            | Hir::Barrier { input } => self.columns(input),
         }
     }
 }

@@ -199,6 +199,10 @@ pub enum Hir {
         order_key: Vec<ColumnOrder>,
         functions: Vec<WindowExpr>,
     },
+    /// See [`plan::Mir::Barrier`]. The input reads no enclosing row.
+    Barrier {
+        input: Box<Hir>,
+    },
 }
 
 impl HirScalar {
@@ -456,6 +460,12 @@ impl Hir {
         }
     }
 
+    pub fn barrier(self) -> Hir {
+        Hir::Barrier {
+            input: Box::new(self),
+        }
+    }
+
     pub fn distinct(self) -> Hir {
         Hir::Distinct {
             input: Box::new(self),
@@ -484,7 +494,8 @@ impl Hir {
             | Hir::Distinct { input }
             | Hir::TopK { input, .. }
             | Hir::Negate { input }
-            | Hir::Threshold { input } => input.arity(),
+            | Hir::Threshold { input }
+            | Hir::Barrier { input } => input.arity(),
             Hir::Union { inputs } => inputs[0].arity(),
             Hir::Window {
                 input, functions, ..
@@ -529,6 +540,7 @@ impl Hir {
             | Hir::Filter { input, .. }
             | Hir::Distinct { input }
             | Hir::Threshold { input }
+            | Hir::Barrier { input }
             | Hir::Window { input, .. } => input.at_most_one_row(),
             Hir::Let { body, .. } => body.at_most_one_row(),
             Hir::Join {
@@ -561,6 +573,7 @@ impl Hir {
             | Hir::TopK { input, .. }
             | Hir::Negate { input }
             | Hir::Threshold { input }
+            | Hir::Barrier { input }
             | Hir::Window { input, .. } => vec![(input, 0)],
             Hir::Join {
                 left,
@@ -597,6 +610,7 @@ impl Hir {
             | Hir::Distinct { .. }
             | Hir::Negate { .. }
             | Hir::Threshold { .. }
+            | Hir::Barrier { .. }
             | Hir::Union { .. }
             | Hir::Window { .. } => vec![],
         }
@@ -615,6 +629,7 @@ impl Hir {
             | Hir::Distinct { input }
             | Hir::Negate { input }
             | Hir::Threshold { input }
+            | Hir::Barrier { input }
             | Hir::Window { input, .. } => (vec![(input, 0)], vec![]),
             Hir::Map { input, scalars } => (vec![(input, 0)], scalars.iter_mut().collect()),
             Hir::FlatMap { input, args, .. } => (vec![(input, 0)], args.iter_mut().collect()),

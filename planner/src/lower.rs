@@ -314,6 +314,17 @@ impl Lower {
                     types: input.types,
                 })
             }
+            // The outer keys stay outside, because computing them may fail.
+            Hir::Barrier { input } => {
+                let Lowered { mir, types } = self.relation(*input, &Outer::unit())?;
+                Ok(for_each_key(
+                    outer,
+                    Mir::Barrier {
+                        input: Box::new(mir),
+                    },
+                    types,
+                ))
+            }
             Hir::Threshold { input } => {
                 let input = self.relation(*input, outer)?;
                 Ok(Lowered {

@@ -18,6 +18,7 @@ pub fn visit_scalars_mut(node: &mut Mir, f: &mut dyn FnMut(&mut ScalarExpr)) {
         | Mir::Project { .. }
         | Mir::Negate { .. }
         | Mir::Threshold { .. }
+        | Mir::Barrier { .. }
         | Mir::Union { .. }
         | Mir::Recursive { .. }
         | Mir::Window { .. } => {}
@@ -86,6 +87,7 @@ pub fn visit_scalars<'a>(node: &'a Mir, f: &mut dyn FnMut(&'a ScalarExpr)) {
         | Mir::Project { .. }
         | Mir::Negate { .. }
         | Mir::Threshold { .. }
+        | Mir::Barrier { .. }
         | Mir::Union { .. }
         | Mir::Recursive { .. }
         | Mir::Window { .. } => {}

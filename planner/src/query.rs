@@ -7,6 +7,7 @@ pub(crate) mod inline;
 pub(crate) mod mentions;
 pub(crate) mod needs;
 mod order;
+pub(crate) mod row_security;
 pub(crate) mod select;
 pub(crate) mod set_operation;
 pub(crate) mod with;
@@ -75,6 +76,8 @@ pub struct QueryContext<'a> {
     view_orders: order::view_order::ViewOrders,
     locking: RefCell<select::locking::Locking>,
     pub(crate) inlining: inline::Inlining,
+    /// `None`: no policies apply, because the plan is a definition that no session runs.
+    reader: Option<row_security::Reader>,
 }
 
 /// The context of a VALUES list.
@@ -301,6 +304,7 @@ impl<'a> QueryContext<'a> {
             view_orders: order::view_order::ViewOrders::default(),
             locking: RefCell::default(),
             inlining: inline::Inlining::default(),
+            reader: row_security::Reader::of_session(session),
         }
     }
 
@@ -333,6 +337,11 @@ impl<'a> QueryContext<'a> {
 
     pub fn with_clauses(mut self, clauses: Clauses) -> QueryContext<'a> {
         self.clauses = clauses;
+        self
+    }
+
+    pub(crate) fn with_reader(mut self, reader: Option<row_security::Reader>) -> QueryContext<'a> {
+        self.reader = reader;
         self
     }
 

@@ -36,7 +36,7 @@ pub use definition::stored::{
 };
 pub use dml::locked::{LockWait, LockedKey, LockedRows, LockedTable};
 pub use dml::random_defaults::{RandomDefault, with_random_defaults};
-pub use dml::session_relations::{PAIRS, WRITTEN_ROWS, is_session_relation};
+pub use dml::session_relations::{CHECKED_ROWS, PAIRS, WRITTEN_ROWS, is_session_relation};
 pub use row_steps::{RowRange, RowStep, RowSteps};
 pub use show::create_sql;
 pub use volatile_calls::{CalledColumn, CalledValue, SequenceCalls};
@@ -259,6 +259,7 @@ fn plan_whole(
         Statement::Retain(retain) => retain::retain(scx, retain, params),
         Statement::Refresh(name) => drop::refresh(scx.session, name),
         Statement::Truncate(truncate) => drop::truncate(scx.session, truncate),
+        Statement::Policy(policy) => ddl::policy::policy_statement(scx.session, policy),
         Statement::Comment(comment) => comment::comment(scx.session, comment),
         Statement::Lock(lock) => ddl::lock::lock(scx, lock),
         Statement::Vacuum { tables, is_full } => maintenance::vacuum(scx.session, tables, *is_full),

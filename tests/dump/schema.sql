@@ -158,3 +158,15 @@ COMMENT ON FUNCTION gross IS 'With tax.';
 REVOKE EXECUTE ON FUNCTION regions_of FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION regions_of TO shop_clerk;
 ALTER FUNCTION blog.titles OWNER TO shop_owner;
+
+-- Row-level security.
+CREATE TABLE desk (clerk name, counter integer);
+CREATE TABLE receipt (id integer PRIMARY KEY, counter integer, note text);
+INSERT INTO receipt VALUES (1, 1, 'first');
+ALTER TABLE receipt ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
+CREATE POLICY of_counter ON receipt TO shop_clerk, shop_owner
+    USING (counter IN (SELECT counter FROM desk WHERE clerk = current_user));
+CREATE POLICY "Has a note" ON receipt AS RESTRICTIVE FOR UPDATE
+    USING (counter = current_setting('shop.counter')::integer) WITH CHECK (folded(note) <> '');
+COMMENT ON POLICY of_counter ON receipt IS 'Clerks see their own counters.';
+CREATE VIEW own_receipt WITH (security_barrier, security_invoker) AS SELECT id FROM receipt;

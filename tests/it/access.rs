@@ -4,6 +4,7 @@ mod authentication;
 pub mod keys;
 mod login;
 pub mod rights;
+mod row_security;
 mod secrets;
 mod strangers;
 pub mod tls;

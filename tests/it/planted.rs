@@ -7,6 +7,27 @@ use std::collections::BTreeSet;
 #[test]
 fn planted_bugs_are_caught() {
     let bugs = [
+        ("h130", "access::row_security::hidden_rows_raise_no_errors"),
+        (
+            "h131",
+            "access::row_security::every_path_applies_the_policies",
+        ),
+        (
+            "h131m",
+            "access::row_security::every_path_applies_the_policies",
+        ),
+        (
+            "h131r",
+            "access::row_security::every_path_applies_the_policies",
+        ),
+        (
+            "h132",
+            "access::row_security::a_write_conflicts_with_the_deletion_of_its_membership",
+        ),
+        (
+            "h133",
+            "access::row_security::other_policies_end_subscriptions_and_transactions",
+        ),
         (
             "h70",
             "concurrency::locking_reads::a_failed_statement_is_a_read",

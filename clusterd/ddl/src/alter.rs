@@ -391,6 +391,11 @@ fn alter_ops(
     if !columns.added.is_empty() {
         ops.extend(widen_indexes(&before, plan.id, &updates)?);
     }
+    ops.extend(
+        plan.security
+            .iter()
+            .map(|security| crate::set_security(plan.id, security)),
+    );
     if let Some(rules) = new_rules(&before, plan) {
         ops.push(CatalogOp::SetRules {
             table: plan.id,

@@ -9,6 +9,7 @@ use planner::plans::DdlPlan;
 use planner::statement::TypeStep;
 use planner::statement::ddl::function::callers::{check_bindings, may_call};
 use planner::statement::ddl::function::{Affected, FunctionPlan, follow_renames};
+use planner::statement::ddl::policy::dependencies::follow_changes;
 use repr::GlobalId;
 use repr::error::Result;
 use session::Attempt;
@@ -128,8 +129,8 @@ impl StatementStart {
     }
 }
 
-/// After a statement: writes new names into functions, and checks that their callers mean what they
-/// did before.
+/// After a statement: writes new names into functions and policies, and checks that callers and
+/// policies mean what they did before.
 pub(super) fn keep_callers(
     attempt: &mut Attempt<'_>,
     plan: &DdlPlan,
@@ -139,26 +140,31 @@ pub(super) fn keep_callers(
     let (before, first) = (&*start.catalog, start.ops);
     let ops = attempt.txn.catalog_ops().get(first..).unwrap_or_default();
     let keeps_names = matches!(plan, DdlPlan::Comment { .. } | DdlPlan::Role(_));
-    if before.functions.is_empty() || keeps_names || ops.is_empty() {
+    if before.functions.is_empty() && before.security.is_empty() || keeps_names || ops.is_empty() {
         return Ok(());
     }
     let mut after = with_definitions(before, ops);
     let cancel = Arc::clone(attempt.cancel);
-    let follow = || {
+    let follow = || -> Result<Vec<CatalogOp>> {
         let affected = Affected::between(before, &after);
         let renamed = follow_renames(before, &mut after, &affected);
-        check_bindings(before, &after, &affected, redefined(plan, before)).map(|()| renamed)
+        let redefined = redefined(plan, before);
+        check_bindings(before, &after, &affected, redefined)?;
+        let policies = follow_changes(before, &after, &affected, redefined)?;
+        let policies = policies
+            .iter()
+            .map(|(relation, security)| crate::set_security(*relation, security));
+        Ok(renamed
+            .into_iter()
+            .map(CatalogOp::PutFunction)
+            .chain(policies)
+            .collect())
     };
     let renamed = host::block_in_place(|| plan::budget::within(cancel, follow))?.0?;
     if renamed.is_empty() {
         return Ok(());
     }
-    add_ops(
-        attempt,
-        renamed.into_iter().map(CatalogOp::PutFunction).collect(),
-        point,
-        |_| false,
-    )
+    add_ops(attempt, renamed, point, |_| false)
 }
 
 /// After a statement that has changed a function or a type: plans the expressions of indexes again.
@@ -233,6 +239,9 @@ pub(super) fn with_definitions(before: &Catalog, ops: &[CatalogOp]) -> Catalog {
             CatalogOp::DropItems(ids) => ids.iter().for_each(|id| remove(&mut after, id)),
             CatalogOp::SetRules { table, rules } => {
                 Arc::make_mut(&mut after.rules).set(*table, rules.clone())
+            }
+            CatalogOp::SetSecurity { relation, security } => {
+                after.set_security(*relation, security)
             }
             CatalogOp::UpdateSchema(schema) => {
                 after.schemas.insert(schema.id, Arc::new(schema.clone()));

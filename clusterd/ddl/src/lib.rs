@@ -30,6 +30,7 @@ mod types;
 mod unique;
 
 use catalog::replan::BY_STATEMENT;
+use catalog::security::RelationSecurity;
 use catalog::temporary::OnCommit;
 use catalog::{
     Catalog, DEFAULT_ROLE, Database, Item, ItemKind, Plan as StoredPlan, Schema, SequencePosition,
@@ -311,10 +312,24 @@ fn catalog_ops(
         | DdlPlan::CreateSource(create)
         | DdlPlan::CreateSequence(create) => {
             attempt.messages.planner_notices(&create.notices);
-            match create.replaces {
-                Some(_) => replace::replace_view(catalog, &create.item, &PlanOptions::new(attempt)),
-                None => Ok(create_ops(attempt.context, create)),
-            }
+            let mut ops = match create.replaces {
+                Some(_) => {
+                    // The new plans of its readers need its new barrier.
+                    let mut catalog = Catalog::clone(catalog);
+                    if let Some(security) = &create.security {
+                        catalog.set_security(create.item.id, security);
+                    }
+                    replace::replace_view(&catalog, &create.item, &PlanOptions::new(attempt))?
+                }
+                None => create_ops(attempt.context, create),
+            };
+            ops.extend(
+                create
+                    .security
+                    .iter()
+                    .map(|security| set_security(create.item.id, security)),
+            );
+            Ok(ops)
         }
         DdlPlan::CreateTableAs(create) => Ok(create_ops(attempt.context, &create.create)),
         DdlPlan::DiscardTemp(drop) => drop_ops(catalog, drop, attempt),
@@ -704,6 +719,11 @@ fn drop_ops(catalog: &Catalog, drop: &DropPlan, attempt: &Attempt<'_>) -> Result
     };
     let views = unique::views_without_checks(catalog, &maker)?;
     let mut ops = readers::update_ops(catalog, views, &maker.hidden, &maker)?;
+    ops.extend(
+        drop.security
+            .iter()
+            .map(|(relation, left)| set_security(*relation, left)),
+    );
     // A key goes after the foreign keys that refer to it.
     ops.extend(drop.losses.iter().map(|loss| CatalogOp::SetRules {
         table: loss.table,
@@ -744,6 +764,13 @@ fn check_level(catalog: &Catalog, statement: &str) -> Result<()> {
         return Ok(());
     }
     Err(SqlError::needs_upgrade(statement))
+}
+
+fn set_security(relation: GlobalId, security: &RelationSecurity) -> CatalogOp {
+    CatalogOp::SetSecurity {
+        relation,
+        security: security.clone(),
+    }
 }
 
 fn alter_sequence_ops(alter: &AlterSequencePlan) -> Vec<CatalogOp> {

@@ -1,5 +1,6 @@
 //! Creates materialized views and indexes.
 
+use catalog::security::RelationSecurity;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -29,6 +30,18 @@ pub(super) fn create_view(
     };
     let (mut ops, item) = plan_with_indexes(attempt, &mut catalog.clone(), &create.item, &plan)?;
     ops.push(CatalogOp::CreateItem(Arc::new(item)));
+    if create.has_row_security {
+        let message = format!(
+            "row-level security is enabled for materialized view \"{}\"",
+            create.item.name
+        );
+        attempt.messages.notice(repr::Notice::plain(message));
+        let security = RelationSecurity {
+            is_enabled: true,
+            ..RelationSecurity::default()
+        };
+        ops.push(crate::set_security(create.item.id, &security));
+    }
     Ok(ops)
 }
 

@@ -237,7 +237,11 @@ fn given_to(catalog: &Catalog, on: &Subject, owner: RoleId) -> Option<CatalogOp>
             ..External::clone(catalog.externals.get(*id)?)
         })),
         Subject::Database(_) | Subject::Cluster(_) => CatalogOp::SetOwner { on: *on, owner },
-        Subject::Column { .. } | Subject::Constraint(_) | Subject::Role(_) | Subject::System => {
+        Subject::Column { .. }
+        | Subject::Constraint(_)
+        | Subject::Policy(_)
+        | Subject::Role(_)
+        | Subject::System => {
             return None;
         }
     })

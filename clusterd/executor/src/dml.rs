@@ -3,6 +3,7 @@
 pub mod large;
 mod load;
 mod merge;
+mod policies;
 mod returning;
 mod upsert;
 pub mod with;
@@ -17,6 +18,8 @@ use crate::transaction::scratch;
 use catalog::{Catalog, Item, ItemKind};
 use large::{delete_all, written_rows};
 use merge::merge_rows;
+use planner::plans::CheckedRows;
+use policies::PendingChecks;
 use returning::ReturningRows;
 use session::Attempt;
 
@@ -151,15 +154,15 @@ fn output(kind: DmlKind, count: Diff, returned: Option<RowSet>) -> Output {
 }
 
 /// Turns the rows of the statement's plan into changes to the table.
-async fn changes_of(
+async fn changes_of<'a>(
     attempt: &mut Attempt<'_>,
-    dml: &CompiledDml,
+    dml: &'a CompiledDml,
     item: &Arc<Item>,
     rows: Vec<(Row, Diff)>,
     params: &Params,
     point: &ReadPoint,
     touched: Option<SpillingCounts>,
-) -> Result<DmlChanges, Failure> {
+) -> Result<DmlChanges<'a>, Failure> {
     let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
     let shard = item.shard().ok_or(Failure::CatalogMoved)?;
     let arity = item.columns().map_or(0, <[_]>::len);
@@ -190,33 +193,36 @@ async fn changes_of(
         tells_updated: (dml.conflict.as_ref()).is_some_and(|on| on.update.is_some()),
         returned: vec![],
         touched,
+        checks: PendingChecks::new(&dml.checks),
     };
-    match &dml.conflict {
+    let added = match &dml.conflict {
         None if dml.kind == DmlKind::Merge => {
             let state = Arc::clone(attempt.txn.view(point).0);
             let shard = state.shard(shard).ok_or(Failure::CatalogMoved)?;
-            merge_rows(attempt, dml, rows, shard, arity, point, &mut changed)?;
+            merge_rows(attempt, dml, rows, shard, arity, point, &mut changed).map_err(Failure::from)
         }
-        None => {
-            for (row, diff) in rows {
-                changed.add(dml.kind, row, diff, arity)?;
-            }
-        }
+        None => rows
+            .into_iter()
+            .try_for_each(|(row, diff)| changed.add(dml.kind, row, diff, arity))
+            .map_err(Failure::from),
         Some(conflict) => {
             // PostgreSQL checks each proposed row before it looks for its conflict, but after the
             // earlier rows.
             let mut checked = Ok(());
             let rows = Vec::from_iter(rows.into_iter().map_while(|(row, diff)| {
-                let passed = changed.new_rows.pass(row);
+                let passed = changed.pass(CheckedRows::Inserted, row);
                 Some((passed.map_err(|error| checked = Err(error)).ok()?, diff))
             }));
             let resolved =
                 resolve_conflicts(attempt, conflict, rows, item, params, point, &mut changed);
-            Box::pin(resolved).await?;
-            checked?;
+            Box::pin(resolved).await.and(checked.map_err(Failure::from))
         }
+    };
+    // A violated policy is reported in place of a violated constraint.
+    if changed.checks.is_needed() && matches!(added, Ok(()) | Err(Failure::Sql(_))) {
+        Box::pin(changed.checks.run(attempt, params, point)).await?;
     }
-    Ok(changed)
+    added.map(|()| changed)
 }
 
 /// Sorts the rows of an INSERT, whose table has `arity` columns.
@@ -283,11 +289,12 @@ fn returning_output(
 }
 
 /// The changes that a DML statement makes to its table.
-pub(super) struct DmlChanges {
+pub(super) struct DmlChanges<'a> {
     updates: Vec<(Row, Diff)>,
     count: Diff,
     /// The checks that new rows must pass.
-    pub new_rows: NewRows,
+    new_rows: NewRows,
+    checks: PendingChecks<'a>,
     /// Whether there is a RETURNING clause.
     returns: bool,
     /// ON CONFLICT DO UPDATE: rows for RETURNING get another column, `xmax`.
@@ -298,14 +305,21 @@ pub(super) struct DmlChanges {
     touched: Option<SpillingCounts>,
 }
 
-impl DmlChanges {
+impl DmlChanges<'_> {
+    /// The new row as it is stored, if it keeps the table's rules. Policies are checked afterwards.
+    fn pass(&mut self, kind: CheckedRows, row: Row) -> Result<Row> {
+        let row = self.new_rows.complete(row)?;
+        self.checks.add(kind, &row);
+        self.new_rows.check(row)
+    }
+
     fn add(&mut self, kind: DmlKind, row: Row, diff: Diff, arity: usize) -> Result<()> {
         // Changes that are out of range are refused by `scratch::write`.
         self.count = self.count.saturating_add(diff);
         let returned = match kind {
             // The rows of a MERGE are taken apart by `merge::merge_rows`.
             DmlKind::Insert | DmlKind::Merge => {
-                let row = self.new_rows.pass(row)?;
+                let row = self.pass(CheckedRows::Inserted, row)?;
                 self.updates.push((row.clone(), diff));
                 row
             }
@@ -320,7 +334,7 @@ impl DmlChanges {
                 let old = columns.take_packed(arity).to_row();
                 let mut returned = columns.remainder().to_row();
                 let new = returned.iter().take_packed(arity).to_row();
-                let new = self.new_rows.pass(new)?;
+                let new = self.pass(CheckedRows::Updated, new)?;
                 if !self.new_rows.changes_nothing() && self.returns {
                     let others = returned.iter().skip(arity);
                     returned = Row::pack(new.iter().chain(others));

@@ -109,6 +109,12 @@ impl Preparer<'_> {
             // Planning does not await, so a cancel or timeout may not have been noticed yet.
             self.attempt.cancel.check()?;
             let is_reusable = compiled.plan().is_none() && !values.is_single_use.get();
+            // A session whose role was dropped can still run statements that need nothing.
+            let policies = if needs.is_empty() {
+                Default::default()
+            } else {
+                values.view.guard()?.policies(&needs)?
+            };
             let prepared = Prepared {
                 scope: is_reusable.then(|| PlanScope::new(self.attempt.txn, catalog)),
                 advice: source.clauses.has_asof_alias().then_some(
@@ -120,6 +126,7 @@ impl Preparer<'_> {
                 reads_catalog: compiled.looks_into_catalog(),
                 compiled,
                 needs,
+                policies,
                 promised: false,
                 // Plans over a transaction's own DDL are reused only in their scope.
                 catalog_version: if self.attempt.txn.catalog_ops().is_empty() && !volatile {

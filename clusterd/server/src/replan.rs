@@ -634,6 +634,7 @@ fn log_op(catalog: &Catalog, op: &CatalogOp) {
         | CatalogOp::SetRole { .. }
         | CatalogOp::SetMembership { .. }
         | CatalogOp::SetGrants { .. }
+        | CatalogOp::SetSecurity { .. }
         | CatalogOp::SetOwner { .. }
         | CatalogOp::SetDefaultGrants { .. }
         | CatalogOp::Audit(_)

@@ -179,6 +179,7 @@ impl Names<'_> {
                 None => ("object", unnamed()),
             },
             Subject::Constraint(_) => ("constraint", unnamed()),
+            Subject::Policy(_) => ("policy", unnamed()),
             Subject::Schema(id) => ("schema", self.schema(*id).unwrap_or_default()),
             Subject::Database(id) => {
                 let database = catalog.databases.get(id);
@@ -419,6 +420,20 @@ impl Names<'_> {
                     (action, "access token", token.name.clone(), details)
                 };
                 token.map(deed).into_iter().collect()
+            }
+            CatalogOp::SetSecurity { relation, security } => {
+                let mut details =
+                    Vec::from_iter(security.view_options().into_iter().map(str::to_owned));
+                details.extend(security.is_forced.then(|| "forced".to_owned()));
+                details.extend(
+                    security
+                        .policies
+                        .iter()
+                        .map(|policy| format!("policy {}", policy.name)),
+                );
+                let details = format!("security ({})", details.join(", "));
+                let item = self.item(*relation);
+                Vec::from_iter(item.and_then(|item| self.of_item("alter", &item, details)))
             }
             CatalogOp::Retain { item, for_us } => {
                 let details = match for_us {

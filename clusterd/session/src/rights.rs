@@ -8,6 +8,7 @@ use crate::context::Context;
 use crate::transaction::Transaction;
 use catalog::grants::Privileges;
 use catalog::{Catalog, DEFAULT_ROLE, Subject};
+use planner::statement::rights::AppliedPolicies;
 use planner::statement::rights::{Authorizer, Needs};
 use repr::error::Result;
 use repr::{GlobalId, Level, SqlError, SqlState};
@@ -21,6 +22,7 @@ pub struct Admission {
     user: String,
     reads: BTreeSet<GlobalId>,
     needs: Needs,
+    policies: AppliedPolicies,
     /// The statement's transaction has changed the catalog.
     has_own_catalog: bool,
     /// The version of the rights that it was checked against.
@@ -29,11 +31,12 @@ pub struct Admission {
 
 impl Admission {
     /// # Errors
-    /// 42501 if the role may no longer read one of the relations.
+    /// 42501 if the role may no longer read one of the relations, and 0A000 if other policies apply.
     pub fn check(&mut self, catalog: &Catalog) -> Result<()> {
         let rights = rights_version(catalog, self.has_own_catalog);
         if rights != self.rights {
             Authorizer::of(catalog, &self.user)?.check_needs(&self.needs)?;
+            self.check_policies(catalog)?;
             self.rights = rights;
         }
         Ok(())
@@ -42,8 +45,48 @@ impl Admission {
     /// As [`Admission::check`], for the definitions that its views have now.
     pub(crate) fn renew(&mut self, catalog: &Catalog) -> Result<()> {
         self.needs = Needs::of_reading(self.reads.iter().copied(), catalog)?;
-        Authorizer::of(catalog, &self.user)?.check_needs(&self.needs)
+        Authorizer::of(catalog, &self.user)?.check_needs(&self.needs)?;
+        self.check_policies(catalog)
     }
+
+    /// Whether row-level security applies to one of the relations.
+    pub fn is_restricted(&self) -> bool {
+        self.policies.is_restricted()
+    }
+
+    /// Whether a policy reads relations. The client must then not choose an earlier time.
+    pub fn has_subquery_policy(&self) -> bool {
+        self.policies.has_subquery()
+    }
+
+    /// The policies that applied when the read began.
+    pub fn policies(&self) -> &AppliedPolicies {
+        &self.policies
+    }
+
+    fn check_policies(&self, catalog: &Catalog) -> Result<()> {
+        if catalog.security.is_empty() && !self.is_restricted() || fault_injection::is("h133") {
+            return Ok(());
+        }
+        // A view may have got or lost `security_invoker`.
+        let needs = Needs::of_reading(self.reads.iter().copied(), catalog)?;
+        let now = Authorizer::of(catalog, &self.user)?.authorize(&needs)?;
+        match self.policies.changed_in(&now, catalog) {
+            None => Ok(()),
+            Some(relation) => Err(policies_changed(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                &relation.name,
+            )
+            .with_hint("Start the subscription or the cursor again.")),
+        }
+    }
+}
+
+fn policies_changed(sqlstate: SqlState, relation: &str) -> SqlError {
+    SqlError::new(
+        sqlstate,
+        format!("the policies for \"{relation}\" have changed"),
+    )
 }
 
 /// Changes when a privilege may have been lost. A new owner shows only in the version of the whole
@@ -103,13 +146,20 @@ pub async fn confirm_rights(attempt: &Attempt<'_>) -> Result<()> {
 pub fn admission(
     context: &Context,
     txn: &Transaction,
-    reads: BTreeSet<GlobalId>,
+    mut reads: BTreeSet<GlobalId>,
     point: &ReadPoint,
 ) -> Result<Admission> {
     let has_own_catalog = !txn.catalog_ops().is_empty();
+    let catalog = txn.view(point).0.catalog();
+    let guard = Authorizer::of(catalog, context.role())?;
+    // Only a policy can have named a relation in a schema that the role may not use. The privileges on
+    // it are checked with the policy.
+    reads.retain(|id| guard.check_schema_of(*id).is_ok());
+    let needs = Needs::of_reading(reads.iter().copied(), catalog)?;
     Ok(Admission {
         user: context.role().to_owned(),
-        needs: Needs::of_reading(reads.iter().copied(), txn.view(point).0.catalog())?,
+        policies: guard.policies(&needs)?,
+        needs,
         reads,
         has_own_catalog,
         rights: rights_version(point.state.catalog(), has_own_catalog),
@@ -126,7 +176,16 @@ pub fn check_still_allowed(attempt: &Attempt<'_>, needs: &Needs, point: &ReadPoi
     let version =
         |catalog: &Catalog| rights_version(catalog, !attempt.txn.catalog_ops().is_empty());
     if version(point.state.catalog()) != version(latest.catalog()) {
-        Authorizer::of(latest.catalog(), attempt.context.role())?.check_needs(needs)?;
+        let (role, catalog) = (attempt.context.role(), latest.catalog());
+        let now = Authorizer::of(catalog, role)?.authorize(needs)?;
+        let planned =
+            Authorizer::of(point.state.catalog(), role).and_then(|guard| guard.policies(needs));
+        if let Some(relation) = planned.unwrap_or_default().changed_in(&now, catalog) {
+            return Err(policies_changed(
+                SqlState::SERIALIZATION_FAILURE,
+                &relation.name,
+            ));
+        }
     }
     Ok(())
 }
@@ -149,7 +208,13 @@ pub fn without_hidden_values(attempt: &Attempt<'_>, mut error: SqlError) -> SqlE
         let schema = catalog.schema_by_name(database.id, &violated.schema)?;
         let table = catalog.item_by_name(schema.id, violated.table.as_ref()?)?;
         let on = Subject::Item(table.id);
-        Some(guard.is_superuser() || guard.check(on, Privileges::SELECT).is_ok())
+        // The details of a foreign key may show a key of the referenced table.
+        let keys = catalog
+            .rules
+            .foreign_keys(table.id)
+            .filter(|key| violated.constraint.as_ref() == Some(&key.name));
+        let is_restricted = guard.is_restricted(keys.map(|key| key.references).chain([table.id]));
+        Some(guard.is_superuser() || guard.check(on, Privileges::SELECT).is_ok() && !is_restricted)
     };
     // A table that nobody else knows yet is the session's own.
     if may_read() == Some(false) {

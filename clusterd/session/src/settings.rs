@@ -485,7 +485,7 @@ static SETTINGS: &[SettingDef] = &[
         "on",
         Kind::Bool,
         false,
-        "Accepted for compatibility."
+        "Off: a statement fails if policies would apply to it."
     ),
     setting!(
         "search_path",

@@ -42,7 +42,11 @@ pub(super) fn pg_class(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             _ => 0,
         };
         let on = Subject::Item(GlobalId(object.oid.into()));
-        let options = parameters_of(rules, part);
+        let security = ctx.catalog.security_of(GlobalId(object.oid.into()));
+        let mut options = Vec::from_iter(parameters_of(rules, part).iter().map(String::as_str));
+        if matches!(kind, "v" | "m") {
+            options.extend(security.view_options());
+        }
         let options = (!options.is_empty()).then(|| {
             let options = options.iter().map(|option| Datum::String(option));
             array(options, &arena)
@@ -83,6 +87,8 @@ pub(super) fn pg_class(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             // any.
             ("relhastriggers", Datum::Bool(linked)),
             ("relhasrules", Datum::Bool(matches!(kind, "v" | "m"))),
+            ("relrowsecurity", Datum::Bool(security.is_enabled)),
+            ("relforcerowsecurity", Datum::Bool(security.is_forced)),
             ("relispopulated", Datum::TRUE),
             (
                 "relreplident",

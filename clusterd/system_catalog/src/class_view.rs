@@ -21,7 +21,14 @@ pub(super) fn pg_tables(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             ("hasrules", Datum::FALSE),
             // PostgreSQL implements foreign keys with triggers.
             ("hastriggers", Datum::Bool(rule_counts(ctx, object).1)),
-            ("rowsecurity", Datum::FALSE),
+            (
+                "rowsecurity",
+                Datum::Bool(
+                    ctx.catalog
+                        .security_of(repr::GlobalId(object.oid.into()))
+                        .is_enabled,
+                ),
+            ),
         ]);
     }
 }

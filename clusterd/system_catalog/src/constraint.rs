@@ -204,6 +204,7 @@ fn dependencies(ctx: &BuiltinCtx<'_>) -> Vec<Dependency> {
     found.extend(super::sequence::dependencies(ctx, &defaults));
     found.extend(super::user_type::dependencies(ctx));
     found.extend(super::user_function::dependencies(ctx, &defaults));
+    found.extend(super::policy::dependencies(ctx));
     found.extend(super::extension::members());
     found
 }

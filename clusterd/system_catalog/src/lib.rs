@@ -27,6 +27,7 @@ mod mz_internal;
 mod mz_relations;
 mod object;
 mod operator;
+mod policy;
 mod proc;
 mod role;
 mod row_type;
@@ -131,6 +132,8 @@ fn pg_catalog(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) {
             user_type::pg_constraint(ctx, table);
         }
         "pg_depend" => constraint::pg_depend(ctx, table),
+        "pg_policy" => policy::pg_policy(ctx, table),
+        "pg_policies" => policy::pg_policies(ctx, table),
         "pg_tables" => class_view::pg_tables(ctx, table),
         "pg_views" => class_view::pg_views(ctx, table),
         "pg_matviews" => class_view::pg_matviews(ctx, table),

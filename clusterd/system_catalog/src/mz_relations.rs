@@ -161,6 +161,10 @@ fn id_and_type(ctx: &BuiltinCtx<'_>, subject: Subject) -> Option<(String, &'stat
         Subject::Database(id) => Some((database_oid(id).to_string(), "database")),
         Subject::Role(id) => Some((id.0.to_string(), "role")),
         Subject::Cluster(id) => Some((id.0.to_string(), "cluster")),
-        Subject::Constraint(_) | Subject::Type(_) | Subject::Function(_) | Subject::System => None,
+        Subject::Constraint(_)
+        | Subject::Policy(_)
+        | Subject::Type(_)
+        | Subject::Function(_)
+        | Subject::System => None,
     }
 }

@@ -136,7 +136,7 @@ impl<'q> Query<'q> {
                     Ok(self.then(rows, only.filter(Mfp::identity(types.len()))))
                 }
             },
-            Mir::ArrangeBy { input, .. } => self.build(input, only),
+            Mir::ArrangeBy { input, .. } | Mir::Barrier { input } => self.build(input, only),
             Mir::Window {
                 input,
                 partition_key,

@@ -126,6 +126,8 @@ impl<'q> DriverSearch<'q> {
                 let own = below.iter().map(|term| substituted(term, group_key));
                 self.visit(input, own.collect(), scope);
             }
+            // A page of a protected relation has mostly the rows of other users.
+            Mir::Barrier { .. } => {}
             Mir::Constant { .. } | Mir::Get { .. } | Mir::Negate { .. } | Mir::Recursive { .. } => {
             }
             Mir::Project { .. }

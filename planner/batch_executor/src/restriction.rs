@@ -285,9 +285,11 @@ fn among_keys(types: Vec<SqlType>, keys: &[Row]) -> ScalarExpr {
 /// its input instead: it then drops whole groups, or rows that do not affect others.
 pub(super) fn passes_through(plan: &Mir, column: usize) -> bool {
     match plan {
-        Mir::Negate { .. } | Mir::Threshold { .. } | Mir::ArrangeBy { .. } | Mir::Union { .. } => {
-            true
-        }
+        Mir::Negate { .. }
+        | Mir::Threshold { .. }
+        | Mir::ArrangeBy { .. }
+        | Mir::Barrier { .. }
+        | Mir::Union { .. } => true,
         Mir::FlatMap { input, .. } => column < input.arity(),
         // Values with different padding are in one group, but a condition may tell them apart.
         Mir::TopK {

@@ -62,8 +62,7 @@ pub struct RoleGraph {
     members: BTreeMap<(RoleId, RoleId), Membership>,
 }
 
-/// The attributes of a role. Attributes that only matter to PostgreSQL's own replication and
-/// row-level security are kept for display.
+/// The attributes of a role. REPLICATION is only kept for display.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RoleDetails {
     pub can_login: bool,

@@ -26,6 +26,8 @@ pub enum Subject {
     External(GlobalId),
     /// From feature level 2 on.
     Function(GlobalId),
+    /// From feature level 3 on.
+    Policy(GlobalId),
 }
 
 impl Catalog {
@@ -46,6 +48,7 @@ impl Catalog {
             Subject::Cluster(id) => self.clusters.contains_key(id),
             Subject::Type(id) => self.types.get(*id).is_some(),
             Subject::Function(id) => self.functions.get(*id).is_some(),
+            Subject::Policy(id) => self.policy(*id).is_some(),
             Subject::System => true,
             Subject::External(id) => self.externals.get(*id).is_some(),
         }

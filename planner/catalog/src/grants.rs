@@ -355,7 +355,7 @@ impl Catalog {
             Subject::Type(id) => Some(self.types.get(*id)?.owner),
             Subject::Function(id) => Some(self.functions.get(*id)?.owner),
             Subject::External(id) => Some(self.externals.get(*id)?.owner),
-            Subject::Role(_) | Subject::Constraint(_) => None,
+            Subject::Role(_) | Subject::Constraint(_) | Subject::Policy(_) => None,
             Subject::Database(_) | Subject::Cluster(_) | Subject::System => {
                 Some(*self.grants.owners.get(on).unwrap_or(&DEFAULT_ROLE))
             }
@@ -381,7 +381,10 @@ impl Catalog {
             Subject::Type(_) | Subject::External(_) => Privileges::USAGE,
             Subject::Function(_) => Privileges::EXECUTE,
             Subject::System => Privileges::OF_SYSTEM,
-            Subject::Column { .. } | Subject::Role(_) | Subject::Constraint(_) => Privileges::NONE,
+            Subject::Column { .. }
+            | Subject::Role(_)
+            | Subject::Constraint(_)
+            | Subject::Policy(_) => Privileges::NONE,
         }
     }
 
@@ -399,6 +402,7 @@ impl Catalog {
             Subject::Item(_)
             | Subject::Column { .. }
             | Subject::Constraint(_)
+            | Subject::Policy(_)
             | Subject::Schema(_)
             | Subject::Role(_)
             | Subject::Cluster(_)
@@ -484,6 +488,7 @@ impl Catalog {
             }
             Subject::Column { .. }
             | Subject::Constraint(_)
+            | Subject::Policy(_)
             | Subject::Database(_)
             | Subject::Role(_)
             | Subject::Cluster(_)
@@ -508,7 +513,7 @@ impl Catalog {
 
     /// Whether the rights include those that a role has on an object. The rights of
     /// pg_database_owner belong to the owner of the object's database.
-    fn acts_for(&self, rights: &Rights, role: RoleId, on: &Subject) -> bool {
+    pub(crate) fn acts_for(&self, rights: &Rights, role: RoleId, on: &Subject) -> bool {
         let owner = || self.owner_of(&Subject::Database(self.database_of(on)?));
         rights.roles.contains(&role)
             || role == DATABASE_OWNER && owner().is_some_and(|owner| rights.roles.contains(&owner))
@@ -522,7 +527,11 @@ impl Catalog {
             Subject::Type(id) => self.types.get(*id)?.schema,
             Subject::Function(id) => self.functions.get(*id)?.schema,
             Subject::External(id) => self.externals.get(*id)?.schema,
-            Subject::Constraint(_) | Subject::Role(_) | Subject::Cluster(_) | Subject::System => {
+            Subject::Constraint(_)
+            | Subject::Policy(_)
+            | Subject::Role(_)
+            | Subject::Cluster(_)
+            | Subject::System => {
                 return None;
             }
         };

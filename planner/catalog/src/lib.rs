@@ -27,6 +27,7 @@ pub mod progress;
 pub mod replacement;
 pub mod replan;
 pub mod rules;
+pub mod security;
 mod sequence;
 pub mod session;
 pub mod settings;
@@ -140,6 +141,9 @@ pub struct Catalog {
     /// A separate part of snapshots.
     #[serde(skip)]
     pub replacements: Arc<Replacements>,
+    /// Row-level security, by relation. Separate parts of snapshots.
+    #[serde(skip)]
+    pub security: OrdMap<GlobalId, Arc<security::RelationSecurity>>,
 }
 
 /// How much history an item keeps: see `state::State::retained_from`.

@@ -327,6 +327,24 @@ pub const BUGS: &[(&str, &str)] = &[
     ("h117", "the checkpoint of another plan is used"),
     ("h118", "a dataflow resumes although its history has a gap"),
     ("h119", "the hold of a dead replica's checkpoint never ends"),
+    ("h130", "a predicate that can fail crosses a barrier"),
+    ("h131", "an inlined view loses the policies of its inputs"),
+    (
+        "h131m",
+        "MERGE changes rows that the policies for UPDATE and DELETE exclude",
+    ),
+    (
+        "h131r",
+        "a write that reads its table ignores the policies for SELECT",
+    ),
+    (
+        "h132",
+        "the reads of a WITH CHECK condition are not checked at commit",
+    ),
+    (
+        "h133",
+        "a cursor or a subscription outlives a change of its policies",
+    ),
 ];
 
 /// The active bug. Always none in release builds.

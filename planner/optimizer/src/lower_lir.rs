@@ -264,6 +264,10 @@ impl Lowering<'_> {
                     .collect::<Result<_, _>>()?;
                 self.through(block, Node::Union { inputs })
             }
+            Mir::Barrier { input } => {
+                let node = self.lower(*input)?;
+                self.through(block, node)
+            }
             Mir::ArrangeBy { input, keys } => {
                 let node = self.lower_arranged(*input, keys)?;
                 self.through(block, node)

@@ -11,6 +11,7 @@
 mod array_joins;
 mod asof_joins;
 pub mod band_joins;
+pub mod barriers;
 pub mod column_demand;
 pub(crate) mod comparisons;
 mod constant_joins;

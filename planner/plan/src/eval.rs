@@ -186,7 +186,7 @@ impl Interpreter<'_> {
                 RecursionKind::Union => self.recursive(*id, base, step, Some(types)),
                 RecursionKind::Fixpoint(limit) => self.fixpoint(*id, base, step, *limit),
             },
-            Mir::ArrangeBy { input, .. } => self.eval(input),
+            Mir::ArrangeBy { input, .. } | Mir::Barrier { input } => self.eval(input),
             Mir::Window {
                 input,
                 partition_key,

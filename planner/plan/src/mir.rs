@@ -122,6 +122,9 @@ pub enum Mir {
         order_key: Vec<ColumnOrder>,
         functions: Vec<WindowExpr>,
     },
+    /// The same collection. No expression outside that can fail is evaluated for rows that `input`
+    /// leaves out: its error could show them.
+    Barrier { input: Box<Mir> },
 }
 
 /// How a join is to be computed; chosen by the `join_implementation` rewrite.
@@ -165,7 +168,8 @@ impl Mir {
             | Mir::TopK { input, .. }
             | Mir::Negate { input }
             | Mir::Threshold { input }
-            | Mir::ArrangeBy { input, .. } => input.arity(),
+            | Mir::ArrangeBy { input, .. }
+            | Mir::Barrier { input } => input.arity(),
             Mir::Join { inputs, .. } => inputs.iter().map(Mir::arity).sum(),
             Mir::Reduce {
                 group_key,
@@ -194,6 +198,7 @@ impl Mir {
             | Mir::Negate { input }
             | Mir::Threshold { input }
             | Mir::ArrangeBy { input, .. }
+            | Mir::Barrier { input }
             | Mir::Window { input, .. } => vec![input],
             Mir::Join { inputs, .. } | Mir::Union { inputs } => inputs.iter().collect(),
         }
@@ -214,6 +219,7 @@ impl Mir {
             | Mir::Negate { input }
             | Mir::Threshold { input }
             | Mir::ArrangeBy { input, .. }
+            | Mir::Barrier { input }
             | Mir::Window { input, .. } => vec![input],
             Mir::Join { inputs, .. } | Mir::Union { inputs } => inputs.iter_mut().collect(),
         }

@@ -51,6 +51,7 @@ pub fn at_level(mir: &mut Mir, level: Level) -> Result<(), SqlError> {
             | Mir::Threshold { .. }
             | Mir::Union { .. }
             | Mir::ArrangeBy { .. }
+            | Mir::Barrier { .. }
             | Mir::Recursive { .. }
             | Mir::Window { .. } => {}
         }

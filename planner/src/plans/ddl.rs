@@ -12,9 +12,11 @@ use crate::statement::ddl::temporary::TemporaryPlan;
 use crate::statement::ddl::types::TypePlan;
 use catalog::lock_mode::LockMode;
 use catalog::rules::{ForeignKey, Rule};
+use catalog::security::RelationSecurity;
 use catalog::{Database, Item, Schema, Subject};
 use plan::{Finishing, Mir, ScalarExpr};
 use repr::{ClusterId, DatabaseId, GlobalId, NodeId, Notice, RelationDesc, RoleId, SchemaId};
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use syntax::ast::clauses::Clauses;
@@ -141,6 +143,8 @@ pub struct CreateItemPlan {
     /// Items that are created right after this one: the sequences of its columns.
     pub with: Vec<Item>,
     pub temporary: TemporaryPlan,
+    /// The security options of a view, if they change.
+    pub security: Option<RelationSecurity>,
 }
 
 /// A table with the rows of a query.
@@ -178,6 +182,8 @@ pub struct CreateDataflowPlan {
     pub item: Item,
     pub mir: Mir,
     pub desc: RelationDesc,
+    /// A new materialized view begins with row-level security enabled.
+    pub has_row_security: bool,
 }
 
 /// An index; the item's `plan` is still empty but for the CLUSTER.
@@ -254,6 +260,8 @@ pub struct DropPlan {
     /// Includes the secrets and connections in dropped schemas.
     pub externals: Vec<GlobalId>,
     pub roles: Vec<RoleId>,
+    /// The relations that lose policies, with the remaining ones.
+    pub security: BTreeMap<GlobalId, RelationSecurity>,
 }
 
 /// The remaining definition of a table that loses a key or a foreign key.
@@ -295,6 +303,8 @@ pub struct AlterPlan {
     pub sequences: SequenceChanges,
     pub notices: Vec<Notice>,
     pub locking: AlterLocking,
+    /// The policies and security options of the relation, if they change.
+    pub security: Option<RelationSecurity>,
 }
 
 /// How an ALTER of a table locks it.

@@ -49,8 +49,31 @@ pub struct InsertPlan {
     /// Rules applied before the rows are stored. They compute generated columns, which `rows`
     /// leaves NULL.
     pub rules: RowRules,
+    pub checks: Vec<PolicyCheck>,
     pub on_conflict: Option<ConflictPlan>,
     pub returning: Option<Returning>,
+}
+
+/// Policies whose violation fails a write. They are checked before the table's constraints.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PolicyCheck {
+    pub rows: CheckedRows,
+    /// Reads [`CHECKED_ROWS`](crate::statement::CHECKED_ROWS), and returns an index into `errors` (int4)
+    /// for each row that violates a policy.
+    pub violations: Mir,
+    pub errors: Vec<repr::SqlError>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CheckedRows {
+    /// Also those that ON CONFLICT does not insert.
+    Inserted,
+    /// The stored rows that ON CONFLICT or MERGE is about to update.
+    BeforeUpdate,
+    /// The new versions of updated rows.
+    Updated,
+    /// The rows that MERGE deletes.
+    Deleted,
 }
 
 /// ON CONFLICT: how an INSERT handles rows whose key already exists.
@@ -83,6 +106,7 @@ pub struct UpdatePlan {
     pub sequences: Option<SequenceCalls>,
     /// As in [`InsertPlan`], for the new rows.
     pub rules: RowRules,
+    pub checks: Vec<PolicyCheck>,
     /// Columns (of the table) that are assigned.
     pub assigned: Vec<usize>,
     /// Whether the UPDATE finds its rows by the keys of rows that a WITH query has locked.
@@ -115,6 +139,7 @@ pub struct MergePlan {
     pub clauses: Vec<MergeClausePlan>,
     /// As in [`InsertPlan`].
     pub rules: RowRules,
+    pub checks: Vec<PolicyCheck>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -5,6 +5,7 @@ mod asof;
 pub(super) mod rows_from;
 
 use super::order::view_order;
+use super::row_security::visible_rows;
 use super::{Ctx, Env, NameUse, OuterScopeKind, QueryContext};
 use crate::builtin::terraform;
 use crate::hir::{ColumnRef, Hir, HirScalar, JoinKind};
@@ -564,11 +565,12 @@ pub(super) fn named_relation(
         Relation::Builtin(_) => found,
         Relation::Item(item) => {
             let found = view_order::in_order(qcx, item, found);
-            if qcx.any_time.get() && item.sequence().is_none() {
+            let found = if qcx.any_time.get() && item.sequence().is_none() {
                 any_time::at_any_time(found)
             } else {
                 found
-            }
+            };
+            visible_rows(qcx, &relation, found)?
         }
     })
 }

@@ -93,3 +93,8 @@ pub(super) fn note_column(qcx: &QueryContext<'_>, scope: &Scope, index: usize) {
         note_target_read(qcx);
     }
 }
+
+/// Whether the statement has named a column of the table that it writes.
+pub(crate) fn is_target_read(qcx: &QueryContext<'_>) -> bool {
+    qcx.noted.borrow().target.is_none()
+}

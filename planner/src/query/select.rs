@@ -76,6 +76,7 @@ fn plan_clauses(
     let from = from::from(qcx, &select.from, env);
     qcx.keeps_order.set(outside);
     let (mut hir, scope) = from?;
+    hir = hir.filter(locking::update_policies(qcx, &locks, &scope)?);
     if let Some(selection) = &select.selection {
         let ctx = Ctx::new(&scope, env, "WHERE");
         let predicate = expr::boolean(qcx, &ctx, selection, "WHERE")?;

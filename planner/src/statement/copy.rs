@@ -16,6 +16,8 @@ use crate::params::ParamTypes;
 use crate::plans::{
     CopyFromPlan, CopyToPlan, CopyToSource, Plan, QueryPlan, SelectPlan, WritePlan,
 };
+use crate::query::needs::note_read;
+use crate::query::row_security::visible_rows;
 use crate::query::{QueryContext, condition, desc_scope, relation_hir};
 use crate::session::SessionView;
 use crate::statement::dml::{self, row_rules};
@@ -158,7 +160,8 @@ fn copy_to(
     let (mut relation, mut id) = (None, None);
     let (source, desc) = match &copy.source {
         CopySource::Table { name, columns } => {
-            let select = copy_relation(scx.session, name, columns)?;
+            let select =
+                scx.with_queries(params, |planner| copy_relation(planner, name, columns))?;
             let desc = select.desc.clone();
             let found = scx.session.resolve(&Name::new(name)?)?;
             id = Some(found.id());
@@ -199,11 +202,12 @@ fn copy_to(
 
 /// `COPY table (columns) TO`.
 fn copy_relation(
-    session: &SessionView<'_>,
+    planner: &QueryContext<'_>,
     name: &syntax::ast::sql::ObjectName,
     columns: &[Ident],
 ) -> Result<SelectPlan, SqlError> {
     let name = Name::new(name)?;
+    let session = planner.session;
     let relation = session.resolve(&name)?;
     if let Relation::Item(item) = &relation
         && matches!(item.kind, ItemKind::View(_))
@@ -254,7 +258,8 @@ fn copy_relation(
             .iter()
             .map(|c| (all.names[*c].clone(), all.types[*c].clone())),
     );
-    let (hir, _) = relation_hir(&relation, "")?;
+    note_read(planner, relation.id());
+    let (hir, _) = visible_rows(planner, &relation, relation_hir(&relation, "")?)?;
     Ok(SelectPlan {
         mir: lower(hir.project(outputs))?,
         finishing: Finishing::trivial(desc.arity()),

@@ -10,6 +10,7 @@ pub mod function;
 pub mod index;
 pub(crate) mod like;
 pub(super) mod lock;
+pub mod policy;
 pub(super) mod retain;
 pub mod rules;
 pub mod sequence;

@@ -3,6 +3,7 @@
 mod conflict;
 pub(crate) mod locked;
 pub(super) mod merge;
+mod policies;
 pub(crate) mod random_defaults;
 mod returning;
 pub(super) mod session_relations;
@@ -37,11 +38,14 @@ use crate::statement::ddl::sequence::column::{check_updatable, ignores_value};
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use catalog::rules::Rule;
+use catalog::security::PolicyCommand;
 use catalog::{Item, ItemKind, Table, is_dropped};
 use plan::mir::ColumnOrder;
+use policies::TargetPolicies;
 use random_defaults::RandomDefault;
 use repr::{Datum, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use returning::{returning, with_returning};
+use session_relations::TARGET_ROWS;
 use std::rc::Rc;
 use std::sync::Arc;
 use subfield::{field_target, with_field};
@@ -304,6 +308,7 @@ pub(super) fn insert(
             drawn,
             sequences,
             rules: row_rules(scx.session, &target, |_| true)?,
+            checks: TargetPolicies::new(planner, &target)?.of_insert(updates)?,
             on_conflict,
             returning,
         });
@@ -551,7 +556,8 @@ pub(crate) fn update(
         if joined {
             rows = once_per_row(scx, &target, rows)?;
         }
-        let rows = lower_with_ctes(planner, rows)?;
+        let policies = TargetPolicies::new(planner, &target)?;
+        let rows = lower_with_ctes(planner, policies.search(rows, Some(PolicyCommand::Update))?)?;
         let sequences = calls.map(|calls| calls.lower(&rows.types())).transpose()?;
         let (item, table) = (target.item, target.table);
         let write = WritePlan::Update(UpdatePlan {
@@ -561,6 +567,7 @@ pub(crate) fn update(
             rows,
             sequences,
             rules: row_rules(scx.session, &target, |c| assigned.contains(&c))?,
+            checks: policies.of_update()?,
             assigned,
             returning,
         });
@@ -771,6 +778,8 @@ pub(super) fn delete(
         }
         let items = delete.returning.as_deref();
         let (returning, query) = returning(planner, &target, &all, Written::Deleted, items)?;
+        let hir =
+            TargetPolicies::new(planner, &target)?.search(hir, Some(PolicyCommand::Delete))?;
         let rows = lower_with_ctes(planner, hir)?;
         let (item, table) = (target.item, target.table);
         let write = WritePlan::Delete(DeletePlan {
@@ -816,12 +825,16 @@ fn once_per_row(
     Ok(joined.project((arity..width).collect()))
 }
 
+/// The rows among which a statement searches. [`TargetPolicies::search`] completes them.
 pub(super) fn table_hir(scx: &StatementContext<'_>, target: &Target<'_>) -> Result<Hir, SqlError> {
-    let (rows, _) = stored_hir(&Relation::Item(target.item), "")?;
+    let (mut rows, _) = stored_hir(&Relation::Item(target.item), "")?;
+    if let Hir::Get { id, .. } = &mut rows {
+        *id = TARGET_ROWS;
+    }
     Ok(match &target.shown {
         Some(view) if !view.conditions.is_empty() => {
             scx.needs.borrow_mut().extend(&view.needs);
-            rows.filter(view.conditions.clone())
+            view.filter(rows)
         }
         Some(_) | None => rows,
     })

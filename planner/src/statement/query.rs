@@ -14,6 +14,7 @@ use crate::plans::{
 use crate::query::from::any_time::read_at_any_time;
 use crate::query::function::sequence_fn::sequence_use;
 use crate::query::needs::note_read;
+use crate::query::row_security::visible_rows;
 use crate::query::select::locking::{allow_locks, take_locked_rows};
 use crate::query::{self, QueryContext, relation_hir, root_in_order};
 use crate::scope::Scope;
@@ -208,7 +209,8 @@ fn subscribed(
             let relation = session.resolve(&name)?;
             let desc = relation.desc().map_err(|e| e.at(name.position))?;
             note_read(planner, relation.id());
-            (relation_hir(&relation, "")?.0, desc, vec![])
+            let (rows, _) = visible_rows(planner, &relation, relation_hir(&relation, "")?)?;
+            (rows, desc, vec![])
         }
         SubscribeRelation::Query(query) => {
             let (hir, mut scope) = query::ordered_relation(planner, query)?;
@@ -313,6 +315,7 @@ fn explain_item(
                     desc: crate::names::item_desc(item).unwrap_or_default(),
                     item: item.as_ref().clone(),
                     mir,
+                    has_row_security: session.catalog.security_of(item.id).is_enabled,
                 },
             )))
         }

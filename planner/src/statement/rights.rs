@@ -11,8 +11,10 @@
 
 mod needs;
 mod new_plans;
+mod policies;
 
 pub use needs::Needs;
+pub use policies::AppliedPolicies;
 
 use super::connector::external::{ExternalPlan, kind_of};
 use super::connector::ingest::{IngestPlan, WantedTables};
@@ -87,6 +89,10 @@ impl<'a> Authorizer<'a> {
         }
     }
 
+    pub fn role_id(&self) -> RoleId {
+        self.role.id
+    }
+
     pub fn is_superuser(&self) -> bool {
         self.rights.is_superuser
     }
@@ -145,7 +151,7 @@ impl<'a> Authorizer<'a> {
     }
 
     /// Whether the role may look up an item, a function or a type, if that exists.
-    fn check_schema_of(&self, object: GlobalId) -> Result<(), SqlError> {
+    pub fn check_schema_of(&self, object: GlobalId) -> Result<(), SqlError> {
         let catalog = self.catalog;
         let schema = catalog
             .item(object)
@@ -174,7 +180,19 @@ impl<'a> Authorizer<'a> {
     /// # Errors
     /// 42501 if the role lacks a privilege of the list, or the owner of a view does.
     pub fn check_needs(&self, needs: &Needs) -> Result<(), SqlError> {
-        needs.iter().try_for_each(|need| self.check_need(need))
+        self.authorize(needs).map(drop)
+    }
+
+    /// As [`Authorizer::check_needs`], and returns the policies that apply.
+    ///
+    /// # Errors
+    /// Also those of [`Authorizer::policies`].
+    pub fn authorize(&self, needs: &Needs) -> Result<AppliedPolicies, SqlError> {
+        let check = |needs: &Needs| needs.iter().try_for_each(|need| self.check_need(need));
+        check(needs)?;
+        let (policies, of_conditions) = self.policies_with_needs(needs)?;
+        check(&of_conditions)?;
+        Ok(policies)
     }
 
     fn check_need(&self, need: &Need) -> Result<(), SqlError> {
@@ -191,17 +209,20 @@ impl<'a> Authorizer<'a> {
             };
         }
         match need.by {
+            _ if need.is_bypass() => Ok(()),
             Holder::Session if self.rights.is_superuser => Ok(()),
+            Holder::Invoker => self.check_any(need.relation, need.enough),
             Holder::Session => {
                 self.check_schema_of(need.relation)?;
                 self.check_any(need.relation, need.enough)
             }
             // A maintained view's rows already exist, like a table's.
-            Holder::View { is_maintained, .. } if is_maintained && self.rights.is_superuser => {
-                Ok(())
-            }
-            Holder::View { view, owner, .. } => {
-                let owner = catalog.item(view).map_or(owner, |view| view.owner);
+            Holder::View {
+                maintained: Some(_),
+                ..
+            } if self.rights.is_superuser => Ok(()),
+            Holder::View { .. } => {
+                let owner = need.by.role(catalog, self.role.id);
                 check_held(
                     catalog,
                     &catalog.rights_of(owner),
@@ -561,6 +582,9 @@ impl<'a> Authorizer<'a> {
                     None => Ok(()),
                 }
             }
+            Subject::Policy(id) => catalog.policy(*id).map_or(Ok(()), |(relation, _)| {
+                self.check_owner(Subject::Item(relation))
+            }),
             other => self.check_owner(*other),
         }
     }
@@ -702,7 +726,7 @@ pub(super) fn check_rights(scx: &StatementContext<'_>, plan: &Plan) -> Result<()
     let mut needs = scx.needs.borrow_mut();
     needs.add_plan(plan, guard.catalog);
     needs.add_inputs(guard.catalog)?;
-    guard.check_needs(&needs)
+    policies::check_plan(scx.session, plan, &guard.authorize(&needs)?)
 }
 
 /// 42501 unless the rights have one of these privileges on a relation, if that exists.
@@ -790,6 +814,16 @@ pub(super) fn name_of(catalog: &Catalog, on: &Subject) -> String {
         Subject::Function(id) => named(
             "function",
             catalog.functions.get(*id).map(|f| f.name.as_str()),
+        ),
+        Subject::Policy(id) => catalog.policy(*id).map_or_else(
+            || named("policy", None),
+            |(relation, policy)| {
+                format!(
+                    "policy {} on {}",
+                    policy.name,
+                    name_of(catalog, &Subject::Item(relation))
+                )
+            },
         ),
         Subject::System => "the system".to_owned(),
     }

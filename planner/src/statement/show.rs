@@ -98,7 +98,7 @@ fn show_create(
                 }
                 _ => item.create_sql.clone(),
             };
-            let sql = super::ddl::retain::with_retention(session.catalog, item, sql);
+            let sql = super::ddl::retain::with_options(session.catalog, item, sql);
             Ok((session.full_name(item), sql))
         }
         ObjectKind::Cluster => {

@@ -12,6 +12,7 @@ mod function;
 mod grant;
 mod login;
 mod plpgsql_block;
+mod policy;
 mod role;
 mod sequence;
 mod types;
@@ -29,6 +30,7 @@ pub use plpgsql_block::{
     BlockStatement, Command, Condition, Declaration, Destination, Handler, Loop, LoopKind,
     PlpgsqlBlock, Raise, RaiseOption, Rows, Severity, Target, VariableType,
 };
+pub use policy::{PolicyAction, PolicyClauses, PolicyStatement};
 use repr::Timestamp;
 pub use role::{Password, RoleOption, RoleSetting, RoleStatement};
 pub use sequence::{AlterSequence, CreateSequence, Overriding, SequenceChange, SequenceOption};
@@ -108,6 +110,7 @@ pub enum Statement {
     Refresh(ObjectName),
     Truncate(Truncate),
     Comment(Comment),
+    Policy(PolicyStatement),
     Lock(Lock),
     /// `VACUUM` of these tables, or of all.
     Vacuum {
@@ -339,6 +342,7 @@ pub struct CreateView {
     pub materialized: bool,
     /// `IN CLUSTER name`, of a materialized view.
     pub cluster: Option<Ident>,
+    pub options: Vec<WithOption>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -547,6 +551,10 @@ pub enum AlterAction {
         is_valid: bool,
     },
     ValidateConstraint(Ident),
+    /// ENABLE or DISABLE ROW LEVEL SECURITY.
+    EnableRowSecurity(bool),
+    /// FORCE or NO FORCE ROW LEVEL SECURITY.
+    ForceRowSecurity(bool),
     DropConstraint {
         name: Ident,
         if_exists: bool,
@@ -642,6 +650,10 @@ pub enum CommentOn {
         table: ObjectName,
     },
     Type(TypeKeyword, ObjectName),
+    Policy {
+        name: Ident,
+        relation: ObjectName,
+    },
     Function(FunctionName),
     DomainConstraint {
         name: Ident,

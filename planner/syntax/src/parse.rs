@@ -524,6 +524,9 @@ fn dml(parser: &mut StatementParser<'_>) -> Parse<Statement> {
 
 fn drop_statement(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     parser.expect("DROP")?;
+    if parser.accept(&["POLICY"]) {
+        return access::policy::drop_policy(parser);
+    }
     if parser.accept(&["NODE"]) {
         return admin::drop_node(parser);
     }
@@ -572,12 +575,11 @@ fn drop_statement(parser: &mut StatementParser<'_>) -> Parse<Statement> {
 /// Migrations and dumps run DROP ... IF EXISTS before CREATE, also for kinds of objects that never
 /// exist here.
 fn drop_other(parser: &mut StatementParser<'_>) -> Parse<Statement> {
-    const TAGS: [&str; 11] = [
+    const TAGS: [&str; 10] = [
         "DROP AGGREGATE",
         "DROP EVENT TRIGGER",
         "DROP EXTENSION",
         "DROP FOREIGN TABLE",
-        "DROP POLICY",
         "DROP PROCEDURE",
         "DROP PUBLICATION",
         "DROP RULE",
@@ -739,7 +741,7 @@ fn unsupported_after(parser: &mut StatementParser<'_>, verb: &str) -> Parse<Stat
 
 /// The same after ALTER and DROP: a syntax error also if there is no such kind of object.
 fn unsupported_kind(parser: &mut StatementParser<'_>, verb: &str) -> Parse<Statement> {
-    const KINDS: [&str; 25] = [
+    const KINDS: [&str; 24] = [
         "ACCESS",
         "AGGREGATE",
         "CAST",
@@ -754,7 +756,6 @@ fn unsupported_kind(parser: &mut StatementParser<'_>, verb: &str) -> Parse<State
         "LARGE",
         "OPERATOR",
         "OWNED",
-        "POLICY",
         "PROCEDURE",
         "PUBLICATION",
         "RULE",

@@ -20,6 +20,7 @@ use catalog::predicate::Predicate;
 use catalog::replacement::Replacement;
 use catalog::replan::NextPlan;
 use catalog::rules::Rule;
+use catalog::security::RelationSecurity;
 use catalog::session::{Gateway, Session};
 use catalog::settings::{SettingsOf, Values};
 use catalog::size::{ClusterSize, ServiceId};
@@ -540,6 +541,11 @@ pub enum CatalogOp {
     },
     /// Undoes [`CatalogOp::KeepReplicas`]. From feature level 3 on.
     SizeByNodes(ClusterId),
+    /// Replaces the policies and the security options of a relation. From feature level 3 on.
+    SetSecurity {
+        relation: GlobalId,
+        security: RelationSecurity,
+    },
 }
 
 impl CatalogOp {
@@ -564,6 +570,7 @@ impl CatalogOp {
                 | CatalogOp::DropRole(_)
                 | CatalogOp::SetMembership { .. }
                 | CatalogOp::SetGrants { .. }
+                | CatalogOp::SetSecurity { .. }
                 | CatalogOp::SetOwner { .. }
                 | CatalogOp::UpdateSchema(_)
         )

@@ -49,3 +49,8 @@ async fn objects() {
 async fn functions() {
     confirm("functions").await;
 }
+
+#[tokio::test]
+async fn policies() {
+    confirm("policies").await;
+}

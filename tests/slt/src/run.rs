@@ -354,6 +354,9 @@ async fn compare_view(sql: &Sql, record: &Record, early: Option<&String>) -> Res
             Err(error) if ["0A000", "42701"].contains(&sqlstate(&error).as_str()) => {
                 return Ok(false);
             }
+            Err(error) if sqlstate(&error) == "42501" => {
+                return compare_dataflow(sql, &query).await;
+            }
             Err(error) => bail!("as a view: {}", error_text(&error)),
         }
     }
@@ -367,6 +370,18 @@ async fn compare_view(sql: &Sql, record: &Record, early: Option<&String>) -> Res
         maintained.map_err(|e| anyhow::anyhow!("reading the view: {}", error_text(&e)))?;
     match maintained.difference(&direct) {
         Some(difference) => bail!("the view (<) and the one-shot answer (>) differ: {difference}"),
+        None => Ok(true),
+    }
+}
+
+/// A role that is subject to policies cannot create the view, so its query runs as a dataflow.
+async fn compare_dataflow(sql: &Sql, query: &str) -> Result<bool> {
+    let direct = sql.rows(query).await?;
+    sql.run("set clusterd.execution = 'dataflow'").await?;
+    let computed = sql.rows(query).await;
+    sql.run("reset clusterd.execution").await?;
+    match computed?.difference(&direct) {
+        Some(difference) => bail!("the dataflow (<) and the answer (>) differ: {difference}"),
         None => Ok(true),
     }
 }

@@ -82,8 +82,9 @@ fn visible_to(role: &str, object: GlobalId, catalog: &Catalog, error: SqlError) 
         Some(ItemKind::Index(index)) => index.on,
         _ => object,
     };
-    let reads =
-        || Authorizer::of(catalog, role)?.check_needs(&Needs::of_reading([relation], catalog)?);
+    let reads = || {
+        Authorizer::of(catalog, role)?.check_unrestricted(&Needs::of_reading([relation], catalog)?)
+    };
     if reads().is_ok() {
         return error;
     }

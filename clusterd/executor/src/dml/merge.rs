@@ -1,6 +1,7 @@
 //! MERGE: the changes that its clauses make.
 
 use crate::dml::{DmlChanges, draw_defaults};
+use planner::plans::CheckedRows;
 use planner::plans::MergeKind;
 use repr::error::Result;
 use repr::{Datum, Diff, Row, SqlError, SqlState};
@@ -20,7 +21,7 @@ pub(super) fn merge_rows(
     table: &Shard,
     arity: usize,
     point: &ReadPoint,
-    changed: &mut DmlChanges,
+    changed: &mut DmlChanges<'_>,
 ) -> Result<()> {
     let (state, _) = attempt.txn.view(point);
     let mut inserted: Vec<Vec<(Row, Diff)>> = vec![vec![]; dml.clauses.len()];
@@ -58,10 +59,14 @@ pub(super) fn merge_rows(
         }
         match kind {
             MergeKind::Update => {
-                let new = changed.new_rows.pass(new)?;
+                changed.checks.add(CheckedRows::BeforeUpdate, &old);
+                let new = changed.pass(CheckedRows::Updated, new)?;
                 changed.update(old, new, diff);
             }
-            MergeKind::Delete => changed.delete(old, diff),
+            MergeKind::Delete => {
+                changed.checks.add(CheckedRows::Deleted, &old);
+                changed.delete(old, diff);
+            }
             MergeKind::Insert | MergeKind::Nothing => return Err(unknown()),
         }
     }
@@ -72,7 +77,7 @@ pub(super) fn merge_rows(
     for (clause, rows) in dml.clauses.iter().zip(inserted) {
         let catalog = Arc::clone(state.catalog());
         for (row, diff) in draw_defaults(attempt, &clause.drawn, rows, point.ts, &catalog)? {
-            let row = changed.new_rows.pass(row)?;
+            let row = changed.pass(CheckedRows::Inserted, row)?;
             changed.insert(row, diff);
         }
     }

@@ -16,6 +16,7 @@ use catalog::Item;
 use optimizer::access::lookup::KEYS_MAX;
 use optimizer::optimize::bind_block;
 use plan::mfp::MfpScratch;
+use planner::plans::CheckedRows;
 use planner::statement::{PAIRS, SequenceCalls};
 use repr::error::Result;
 use repr::{Datum, Diff, GlobalId, Level, Row, ShardId, SqlError, SqlState, Timestamp};
@@ -43,7 +44,7 @@ pub(super) async fn resolve_conflicts(
     item: &Item,
     params: &Params,
     point: &ReadPoint,
-    changed: &mut DmlChanges,
+    changed: &mut DmlChanges<'_>,
 ) -> Result<(), Failure> {
     let (state, ts) = attempt.txn.view(point);
     let state = Arc::clone(state);
@@ -73,6 +74,11 @@ pub(super) async fn resolve_conflicts(
     }
     check_queues(attempt.adapter, attempt.txn)?;
     if let Some(update) = &conflict.update {
+        // The rows were found by their keys, and no expression of the statement may see a hidden one.
+        for stored in rows.iter().filter_map(|row| row.stored.as_ref()) {
+            changed.checks.add(CheckedRows::BeforeUpdate, stored);
+        }
+        changed.checks.run(attempt, params, point).await?;
         let calls = conflict.sequences.as_ref().map(|calls| (calls, item.id));
         update_stored(attempt, update, calls, &mut rows, params, point).await?;
         // As in PostgreSQL, rows that its WHERE refuses are locked, too.
@@ -260,14 +266,14 @@ impl Proposed {
 }
 
 /// Applies the proposed rows one after another: each sees what those before it have done.
-struct Writer<'a> {
+struct Writer<'a, 'p> {
     table: &'a Shard,
     conflict: &'a CompiledConflict,
     touched: TouchedKeys,
-    changed: &'a mut DmlChanges,
+    changed: &'a mut DmlChanges<'p>,
 }
 
-impl Writer<'_> {
+impl Writer<'_, '_> {
     fn write(mut self, rows: Vec<Proposed>) -> Result<()> {
         // Only another chunk sees what the last row does to the keys.
         let mut later = rows.len() + usize::from(self.touched.is_load());
@@ -288,7 +294,7 @@ impl Writer<'_> {
                 (Found::Own | Found::Stored(_), None) => {}
                 (Found::Stored(old), Some(_)) => {
                     let Some(new) = new else { continue };
-                    let new = self.changed.new_rows.pass(new)?;
+                    let new = self.changed.pass(CheckedRows::Updated, new)?;
                     if later > 0 {
                         self.touch(&old, KeyState::Free);
                         self.touch(&new, KeyState::Taken);

@@ -68,7 +68,7 @@ pub(super) fn statistics(
         guard.is_superuser()
             || guard.has(READ_ALL_STATS)
             || guard.check_owner(Subject::Item(item.id)).is_ok()
-                && reads().is_ok_and(|needs| guard.check_needs(&needs).is_ok())
+                && reads().is_ok_and(|needs| guard.check_unrestricted(&needs).is_ok())
     };
     // If an object has several dataflows, this is the one that serves reads.
     let objects: BTreeMap<(GlobalId, u64), String> = maintained(attempt, catalog)

@@ -25,7 +25,7 @@ pub(super) async fn request(attempt: &Attempt<'_>, point: &ReadPoint) -> Vec<(Gl
             && guard
                 .as_ref()
                 .zip(needs)
-                .is_some_and(|(guard, needs)| guard.check_needs(&needs).is_ok())
+                .is_some_and(|(guard, needs)| guard.check_unrestricted(&needs).is_ok())
     };
     let items = maintained(attempt, catalog)
         .filter(may_read)

@@ -10,13 +10,17 @@ use plan::scalar::Unmaterializable;
 use plan::{Finishing, Mir, ScalarExpr};
 use planner::Plan;
 use planner::mir::time::reads_time;
+use planner::plans::PolicyCheck;
 use planner::plans::{
     ConflictPlan, Effect, QueryPlan, RecursionPlan, Returning, SelectPlan, WritePlan, WrittenPlan,
 };
+use planner::statement::rights::Authorizer;
 use planner::statement::{RowRules, SequenceCalls, is_session_relation};
+use repr::RoleId;
 use repr::error::Result;
 use repr::{Datum, GlobalId, Row, SqlError, SqlType, Timestamp};
 use session::registry::CancelHandle;
+use session::statement::compiled::CompiledCheck;
 use session::statement::compiled::{
     Compiled, CompiledConflict, CompiledDml, CompiledPart, CompiledRecursion, CompiledSelect,
     CompiledWith, DmlKind, NowParam, UpdatedRows,
@@ -50,6 +54,8 @@ pub struct ViewDefinitions<'a> {
     /// The values of the statement that reads the views. Dataflows that are maintained need none.
     values: Option<&'a StatementValues<'a>>,
     setting_params: Option<&'a RefCell<SettingParams>>,
+    /// The role for which policies apply to the inputs of views.
+    current_user: Option<&'a str>,
     /// Whether one of the values is valid only for this statement.
     volatile: Cell<bool>,
     /// Whether the views are read at times at which the catalog's constraints may not hold.
@@ -60,24 +66,38 @@ impl<'a> ViewDefinitions<'a> {
     pub fn of(values: &'a StatementValues<'a>, any_time: bool) -> Self {
         ViewDefinitions {
             values: Some(values),
+            current_user: Some(values.view.current_user),
             setting_params: None,
             any_time,
             volatile: Cell::new(false),
         }
     }
 
-    /// For views that need no values of a statement.
+    /// For EXPLAIN, which shows functions such as `now()` in place of their values.
+    pub fn explained(current_user: &'a str) -> Self {
+        ViewDefinitions {
+            current_user: Some(current_user),
+            ..ViewDefinitions::default()
+        }
+    }
+
+    /// For views that need no values of a statement. No policies apply to their inputs.
     pub fn maintained(any_time: bool) -> Self {
         ViewDefinitions {
             any_time,
             ..ViewDefinitions::default()
         }
     }
-}
 
-impl Definitions for ViewDefinitions<'_> {
-    fn query(&self, catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Arc<Mir>, SqlError> {
-        let mut mir = planner::statement::plan_ordered_query(catalog, id, sql, self.any_time)?;
+    fn plan(
+        &self,
+        catalog: &Catalog,
+        id: GlobalId,
+        sql: &str,
+        current_user: Option<RoleId>,
+    ) -> Result<Arc<Mir>, SqlError> {
+        let mut mir =
+            planner::statement::plan_ordered_query(catalog, id, sql, self.any_time, current_user)?;
         if let Some(params) = self.setting_params {
             params.borrow_mut().lift(&mut mir);
         }
@@ -86,6 +106,33 @@ impl Definitions for ViewDefinitions<'_> {
                 .set(values.put_into_view(&mut mir) | self.volatile.get());
         }
         Ok(Arc::new(mir))
+    }
+}
+
+impl Definitions for ViewDefinitions<'_> {
+    fn query(&self, catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Arc<Mir>, SqlError> {
+        let role = self
+            .current_user
+            .map(|name| Authorizer::of(catalog, name))
+            .transpose()?;
+        let role = role.filter(|_| !fault_injection::is("h131"));
+        self.plan(catalog, id, sql, role.map(|guard| guard.role_id()))
+    }
+
+    fn maintained_query(
+        &self,
+        catalog: &Catalog,
+        id: GlobalId,
+        sql: &str,
+    ) -> Result<Arc<Mir>, SqlError> {
+        self.plan(catalog, id, sql, None)
+    }
+
+    fn is_restricted(&self, catalog: &Catalog, view: GlobalId) -> bool {
+        let role = self.current_user.filter(|_| !catalog.security.is_empty());
+        role.is_some_and(|name| {
+            Authorizer::of(catalog, name).map_or(true, |guard| guard.is_restricted([view]))
+        })
     }
 
     fn now(&self) -> Option<ScalarExpr> {
@@ -246,6 +293,7 @@ impl<'a> Compiler<'a> {
                 self.resolve_exprs(p.drawn.iter_mut().map(|d| &mut d.value));
                 let sequences = self.called(p.sequences);
                 let mut dml = self.dml(DmlKind::Insert, p.table, p.rows, p.rules, p.returning)?;
+                self.policy_checks(&mut dml, p.checks)?;
                 let drawn = p.drawn.iter().map(|d| &d.value);
                 let called = sequences.iter().flat_map(SequenceCalls::exprs);
                 dml.reads_time |= drawn.chain(called).any(ScalarExpr::contains_mz_now);
@@ -270,6 +318,7 @@ impl<'a> Compiler<'a> {
                     p.assigned.contains(&column) || p.rules.generated().any(|c| c == column)
                 });
                 let mut dml = self.dml(DmlKind::Update, p.table, p.rows, p.rules, p.returning)?;
+                self.policy_checks(&mut dml, p.checks)?;
                 dml.exec.depends_on.extend(p.views);
                 Compiled::Dml(Arc::new(CompiledDml {
                     sequences,
@@ -294,6 +343,7 @@ impl<'a> Compiler<'a> {
                 self.resolve_exprs(drawn.map(|d| &mut d.value));
                 let sequences = self.called(p.sequences);
                 let mut dml = self.dml(DmlKind::Merge, p.table, p.rows, p.rules, None)?;
+                self.policy_checks(&mut dml, p.checks)?;
                 let called = sequences.iter();
                 dml.reads_time |= called
                     .flat_map(SequenceCalls::exprs)
@@ -369,6 +419,7 @@ impl<'a> Compiler<'a> {
             drawn: vec![],
             sequences: None,
             rules: Arc::new(rules),
+            checks: vec![],
             conflict: None,
             clauses: vec![],
             returning,
@@ -378,6 +429,22 @@ impl<'a> Compiler<'a> {
             now: None,
             setting_params: None,
         })
+    }
+
+    fn policy_checks(&mut self, dml: &mut CompiledDml, checks: Vec<PolicyCheck>) -> Result<()> {
+        for PolicyCheck {
+            rows,
+            violations,
+            errors,
+        } in checks
+        {
+            dml.reads_time |= reads_time(&violations);
+            let violations = self.select(violations, Finishing::trivial(1), None)?;
+            dml.exec.depends_on.extend(&violations.depends_on);
+            dml.checks
+                .push(CompiledCheck::new(rows, violations, errors));
+        }
+        Ok(())
     }
 
     fn on_conflict(&mut self, dml: &mut CompiledDml, plan: ConflictPlan) -> Result<()> {

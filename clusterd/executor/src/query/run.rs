@@ -104,7 +104,8 @@ impl QueryRun<'_> {
                 | Mir::Negate { .. }
                 | Mir::Threshold { .. }
                 | Mir::Union { .. }
-                | Mir::ArrangeBy { .. } => true,
+                | Mir::ArrangeBy { .. }
+                | Mir::Barrier { .. } => true,
             };
         });
         is_bounded && operators <= INLINE_OPERATORS_MAX

@@ -67,7 +67,10 @@ pub(crate) async fn declare(
             };
             // WITH HOLD would keep the snapshots of all tables for as long as the session lasts.
             let params = Params {
-                fetch_rows: (!declare.hold && declare.scroll != Some(true)).then_some(1),
+                fetch_rows: (!declare.hold
+                    && declare.scroll != Some(true)
+                    && !admission.policies().hides_errors())
+                .then_some(1),
                 ..params.clone()
             };
             let mut rows = select_set(attempt, &select, &params, point, "FETCH").await?;

@@ -65,7 +65,11 @@ pub(super) async fn execute(
     } else {
         params.relabeled(&current.param_types)?
     };
-    let (current, params) = bind_settings(attempt, current, params, &point)?;
+    let (current, mut params) = bind_settings(attempt, current, params, &point)?;
+    if current.policies.hides_errors() {
+        // Errors of a later fetch would not pass through this function.
+        params.to_mut().fetch_rows = None;
+    }
     let params = &*params;
     if let Compiled::Dml(dml) = &current.compiled
         && dml.links
@@ -83,47 +87,56 @@ pub(super) async fn execute(
     }
     write::lock_relations(attempt, authorized, &point).await?;
     let notices = attempt.messages.notice_count();
-    let mut output = match authorized {
-        Compiled::Select(select) => {
-            match query::select(attempt, select, params, &point).await {
-                Err(Failure::Sql(error)) if does_without_cluster(attempt.context, &error) => {
-                    Box::pin(query::select_without_cluster(
-                        attempt, &current, params, &point, error,
-                    ))
-                    .await?
+    let run = async {
+        Ok(match authorized {
+            Compiled::Select(select) => {
+                match query::select(attempt, select, params, &point).await {
+                    Err(Failure::Sql(error)) if does_without_cluster(attempt.context, &error) => {
+                        Box::pin(query::select_without_cluster(
+                            attempt, &current, params, &point, error,
+                        ))
+                        .await?
+                    }
+                    // This node cannot catch up now, and the CLUSTER has compacted the read point.
+                    Err(Failure::SnapshotTooOld(error))
+                        if attempt.txn.is_behind() && attempt.context.settings.relaxed_reads() =>
+                    {
+                        Box::pin(query::select_without_cluster(
+                            attempt, &current, params, &point, error,
+                        ))
+                        .await?
+                    }
+                    output => output?,
                 }
-                // This node cannot catch up now, and the CLUSTER has compacted the read point.
-                Err(Failure::SnapshotTooOld(error))
-                    if attempt.txn.is_behind() && attempt.context.settings.relaxed_reads() =>
-                {
-                    Box::pin(query::select_without_cluster(
-                        attempt, &current, params, &point, error,
-                    ))
-                    .await?
+            }
+            Compiled::Dml(dml) => {
+                let output = write::run_write(attempt, authorized, params, &point).await?;
+                // No commit checks what it has read, or whether the role may still insert.
+                let needs_commit =
+                    dml.conflict.is_some() || rights_check(attempt.context, attempt.txn).is_some();
+                if blind && needs_commit && !attempt.txn.has_effects() {
+                    return Err(Failure::Unconfirmed);
                 }
-                output => output?,
+                output
             }
-        }
-        Compiled::Dml(dml) => {
-            let output = write::run_write(attempt, authorized, params, &point).await?;
-            // No commit checks what it has read, or whether the role may still insert.
-            let needs_commit =
-                dml.conflict.is_some() || rights_check(attempt.context, attempt.txn).is_some();
-            if blind && needs_commit && !attempt.txn.has_effects() {
-                return Err(Failure::Unconfirmed);
+            Compiled::With(_) => {
+                Box::pin(write::run_write(attempt, authorized, params, &point)).await?
             }
-            output
-        }
-        Compiled::With(_) => {
-            Box::pin(write::run_write(attempt, authorized, params, &point)).await?
-        }
-        Compiled::Plan(plan) => {
-            let text = &current.source.text;
-            let output = Box::pin(run_plan(attempt, plan, text, params, &point)).await?;
-            settle_references(attempt, &point)?;
-            output
-        }
+            Compiled::Plan(plan) => {
+                let text = &current.source.text;
+                let output = Box::pin(run_plan(attempt, plan, text, params, &point)).await?;
+                settle_references(attempt, &point)?;
+                output
+            }
+        })
     };
+    let mut output = run.await.map_err(|failure| {
+        if let Failure::Sql(error) = failure {
+            Failure::Sql(current.policies.redact(error))
+        } else {
+            failure
+        }
+    })?;
 
     if !matches!(current.compiled, Compiled::Plan(_)) && !attempt.txn.is_in_round() {
         // A statement that never awaits has not noticed a cancellation or timeout. It can still

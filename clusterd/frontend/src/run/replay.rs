@@ -412,6 +412,9 @@ async fn step_again(
     let planner = prepare::preparer(attempt);
     planner.check_transaction(&again.compiled, &[], point, AuthorizationPhase::Commit)?;
     let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
+    if old.policies.changed_in(&again.policies, &catalog).is_some() {
+        return Ok(false);
+    }
     let same = match &mut step.answer {
         Answer::OfRows => {
             let used = rows_used(&old.compiled, &step.catalog).map(|used| made.renumber(used));

@@ -65,6 +65,7 @@ fn keeps_size(op: &CatalogOp, catalog: &Catalog) -> bool {
             CatalogOp::UpdateSchema(_)
                 | CatalogOp::SetOwner { .. }
                 | CatalogOp::SetGrants { .. }
+                | CatalogOp::SetSecurity { .. }
                 | CatalogOp::SetDefaultGrants { .. }
                 | CatalogOp::SetMembership { .. }
                 | CatalogOp::SetLoginRule { .. }

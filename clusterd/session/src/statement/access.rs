@@ -272,6 +272,7 @@ pub fn needs_read_point(statement: &Statement) -> bool {
         | Statement::Refresh(_)
         | Statement::Truncate(_)
         | Statement::Comment(_)
+        | Statement::Policy(_)
         | Statement::Lock(_)
         | Statement::Vacuum { .. }
         | Statement::Reindex(..)

@@ -8,10 +8,13 @@ use plan::mfp::MfpPlan;
 use plan::mir::{ColumnOrder, Id};
 use plan::{Mfp, Mir, ScalarExpr};
 use planner::Plan;
+use planner::plans::CheckedRows;
 use planner::plans::{
     AsOfPlan, ControlPlan, DdlPlan, Effect, MergeClausePlan, Returning, SelectPlan,
 };
+use planner::statement::CHECKED_ROWS;
 use planner::statement::{PAIRS, RandomDefault, RowRules, RowSteps, SequenceCalls, WRITTEN_ROWS};
+use repr::SqlError;
 use repr::{GlobalId, PgTimestamp, RelationDesc, ShardId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -147,6 +150,7 @@ pub struct CompiledDml {
     pub sequences: Option<SequenceCalls>,
     /// The rules that new rows pass before they are written.
     pub rules: Arc<RowRules>,
+    pub checks: Vec<CompiledCheck>,
     pub conflict: Option<CompiledConflict>,
     /// The clauses of a MERGE.
     pub clauses: Vec<MergeClausePlan>,
@@ -172,6 +176,37 @@ pub struct NowParam {
     pub fixed: Option<PgTimestamp>,
 }
 
+/// See [`planner::plans::PolicyCheck`].
+#[derive(Debug)]
+pub struct CompiledCheck {
+    pub rows: CheckedRows,
+    pub violations: SelectExec,
+    /// The same for one row at a time, if the policies have no subqueries.
+    pub block: Option<Arc<Mfp>>,
+    pub errors: Vec<SqlError>,
+}
+
+impl CompiledCheck {
+    pub fn new(rows: CheckedRows, violations: SelectExec, errors: Vec<SqlError>) -> CompiledCheck {
+        CompiledCheck {
+            rows,
+            block: block_over(&violations, CHECKED_ROWS).map(Arc::new),
+            violations,
+            errors,
+        }
+    }
+}
+
+/// The query as a block over each row of the relation, if it is one.
+fn block_over(exec: &SelectExec, relation: GlobalId) -> Option<Mfp> {
+    let SelectPath::Interpret { mir, .. } = &exec.path else {
+        return None;
+    };
+    let (block, base) = Mfp::extract_from(mir);
+    let is_over = matches!(base, Mir::Get { id: Id::Global(id), .. } if *id == relation);
+    (is_over && !exec.looks_into_catalog()).then_some(block)
+}
+
 /// ON CONFLICT.
 #[derive(Debug)]
 pub struct CompiledConflict {
@@ -194,18 +229,13 @@ pub enum UpdatedRows {
 
 impl UpdatedRows {
     pub fn new(exec: SelectExec) -> UpdatedRows {
-        if let SelectPath::Interpret { mir, .. } = &exec.path
-            && !exec.looks_into_catalog()
-        {
-            let (mut block, base) = Mfp::extract_from(mir);
-            if matches!(base, Mir::Get { id: Id::Global(id), .. } if *id == PAIRS) {
-                // The number of the pair, by which a query's rows are recognized.
-                block.projection.pop();
-                block.optimize();
-                return UpdatedRows::Block(Arc::new(block));
-            }
-        }
-        UpdatedRows::Query(exec)
+        let Some(mut block) = block_over(&exec, PAIRS) else {
+            return UpdatedRows::Query(exec);
+        };
+        // The number of the pair, by which a query's rows are recognized.
+        block.projection.pop();
+        block.optimize();
+        UpdatedRows::Block(Arc::new(block))
     }
 
     pub fn query(&self) -> Option<&SelectExec> {
@@ -274,7 +304,13 @@ impl Compiled {
     /// Approximate size of the plan of a query or DML statement.
     pub fn bytes(&self) -> usize {
         let of_update = match self {
-            Compiled::Dml(dml) => dml.update_query().map_or(0, SelectExec::bytes),
+            Compiled::Dml(dml) => dml
+                .checks
+                .iter()
+                .map(|check| &check.violations)
+                .chain(dml.update_query())
+                .map(SelectExec::bytes)
+                .sum(),
             Compiled::With(with) => with.parts().map(Compiled::bytes).sum(),
             Compiled::Select(_) | Compiled::Plan(_) => 0,
         };
@@ -307,6 +343,14 @@ impl Compiled {
         };
         let drawn = match self {
             Compiled::Dml(dml) if of_clauses(dml) => return true,
+            Compiled::Dml(dml)
+                if dml
+                    .checks
+                    .iter()
+                    .any(|check| check.violations.looks_into_catalog()) =>
+            {
+                return true;
+            }
             Compiled::Dml(dml) => dml.drawn.as_slice(),
             Compiled::With(_) | Compiled::Plan(_) | Compiled::Select(_) => &[],
         };
@@ -373,6 +417,14 @@ impl Compiled {
     /// Whether this is a write that depends only on rows of one table, which is read on this node.
     pub fn is_small_write(&self) -> bool {
         match self {
+            Compiled::Dml(dml)
+                if dml
+                    .checks
+                    .iter()
+                    .any(|check| !check.violations.depends_on.is_empty()) =>
+            {
+                false
+            }
             Compiled::Dml(dml) if dml.conflict.is_some() => {
                 let has_few_rows = match &dml.exec.path {
                     SelectPath::Constant { rows } => {

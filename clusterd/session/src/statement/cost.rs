@@ -20,7 +20,8 @@ pub fn is_small(mir: &plan::Mir) -> bool {
         | plan::Mir::Project { .. }
         | plan::Mir::Union { .. }
         | plan::Mir::Negate { .. }
-        | plan::Mir::ArrangeBy { .. } => {}
+        | plan::Mir::ArrangeBy { .. }
+        | plan::Mir::Barrier { .. } => {}
         // A binding that is used twice doubles its rows, and the next binding can double them
         // again.
         plan::Mir::Let { .. }

@@ -70,7 +70,11 @@ impl NewRows {
 
     /// The row as it is stored, if it keeps all rules.
     pub fn pass(&self, row: Row) -> Result<Row> {
-        let row = self.complete(row)?;
+        self.check(self.complete(row)?)
+    }
+
+    /// As [`NewRows::pass`], for a row that is complete.
+    pub fn check(&self, row: Row) -> Result<Row> {
         match self.rules.broken(&row, &self.ctx)? {
             None => Ok(row),
             Some(broken) => Err(self.refusal(broken, &row)),
@@ -85,7 +89,7 @@ impl NewRows {
         })
     }
 
-    /// The row as it is stored. For rows that have passed already.
+    /// The row as it is stored, without any check.
     pub fn complete(&self, row: Row) -> Result<Row, SqlError> {
         self.rules.complete(row, &self.ctx)
     }

@@ -6,6 +6,7 @@ use crate::transaction::Transaction;
 use catalog::Catalog;
 use plan::memory::{Charge, MemoryAccount, Reservation};
 use planner::Variable;
+use planner::statement::rights::AppliedPolicies;
 use planner::statement::rights::Needs;
 use repr::error::Result;
 use repr::{Datum, PgTimestamp, RelationDesc, RowArena, SqlError, SqlState, SqlType};
@@ -57,6 +58,7 @@ pub struct Prepared {
     pub compiled: Compiled,
     /// The privileges that it needs. Its role had them when it was planned.
     pub needs: Needs,
+    pub policies: AppliedPolicies,
     /// Planning or running it looks up names or OIDs in the catalog, so the result is valid for one
     /// catalog version only.
     pub reads_catalog: bool,
@@ -154,6 +156,7 @@ impl Prepared {
             desc: None,
             compiled: Compiled::Plan(Arc::new(nothing)),
             needs: Needs::default(),
+            policies: AppliedPolicies::default(),
             reads_catalog: false,
             advice: None,
             promised: true,

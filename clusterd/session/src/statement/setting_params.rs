@@ -16,7 +16,7 @@ use super::cost::is_cheap;
 use super::params::Params;
 use plan::scalar::{EvalCtx, Unmaterializable};
 use plan::{Mir, ScalarExpr};
-use repr::{Datum, FormatCtx, Row, RowArena, SqlType};
+use repr::{Datum, FormatCtx, Row, RowArena, SqlError, SqlType};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -56,23 +56,13 @@ impl SettingParams {
     /// Replaces the expressions over settings in a plan by parameters.
     pub fn lift(&mut self, mir: &mut Mir) {
         mir.visit_mut_post(&mut |node| {
-            planner::mir::visit_scalars_mut(node, &mut |expr| self.lift_scalar(expr));
+            planner::mir::visit_scalars_mut(node, &mut |root| {
+                visit_closed(root, &mut |expr| self.replace(expr))
+            });
         });
     }
 
-    /// As [`SettingParams::lift`], for an expression.
-    pub fn lift_scalar(&mut self, expr: &mut ScalarExpr) {
-        let mut reads_setting = false;
-        expr.visit(&mut |part| reads_setting |= setting_name(part).is_some());
-        if !reads_setting {
-            return;
-        }
-        if !is_closed(expr, false) {
-            return expr
-                .children_mut()
-                .into_iter()
-                .for_each(|child| self.lift_scalar(child));
-        }
+    fn replace(&mut self, expr: &mut ScalarExpr) {
         let index = self
             .exprs
             .iter()
@@ -91,20 +81,8 @@ impl SettingParams {
             now: None,
             ..format
         });
-        let value = |expr: &ScalarExpr| {
-            let (mut bound, arena) = (expr.clone(), RowArena::new());
-            bound.visit_mut_post(&mut |part| {
-                if let Some(name) = setting_name(part) {
-                    let value = settings.get(name);
-                    *part = ScalarExpr::literal(
-                        value.as_deref().map_or(Datum::Null, Datum::String),
-                        SqlType::Text,
-                    );
-                }
-            });
-            let datum = plan::guarded(|| bound.eval(&ctx, &[], &arena)).ok()?;
-            Some((Row::pack_slice(&[datum]), expr.typ(&[]).ty))
-        };
+        let value =
+            |expr: &ScalarExpr| Some((evaluate(expr, settings, &ctx).ok()?, expr.typ(&[]).ty));
         self.exprs.iter().map(value).collect()
     }
 
@@ -172,6 +150,101 @@ impl SettingParamCache {
         }
         Some(params)
     }
+}
+
+/// Replaces the expressions over settings in a plan by their values or errors. Returns one of the errors
+/// that remain in it.
+///
+/// A barrier with such an error fails as a whole. Otherwise the error would tell whether a hidden row
+/// satisfies the predicates that cross the barrier.
+pub(super) fn fold_settings(
+    mir: &mut Mir,
+    settings: &dyn planner::Settings,
+    ctx: &EvalCtx,
+) -> Option<SqlError> {
+    let mut failure = None;
+    for child in mir.children_mut() {
+        failure = fold_settings(child, settings, ctx).or(failure);
+    }
+    planner::mir::visit_scalars_mut(mir, &mut |root| {
+        let mut has_failed = false;
+        visit_closed(root, &mut |expr| {
+            let value = block_in_place_unless_cheap(expr, || evaluate(expr, settings, ctx));
+            has_failed |= value.is_err();
+            *expr = ScalarExpr::Literal(value, expr.typ(&[]));
+        });
+        if has_failed {
+            // Another constant may decide that the expression is never evaluated.
+            root.fold(&EvalCtx::new(ctx.format));
+            root.visit(&mut |part| {
+                if let ScalarExpr::Literal(Err(error), _) = part {
+                    failure = Some(error.clone());
+                }
+            });
+        }
+    });
+    if let (Mir::Barrier { .. }, Some(error)) = (&*mir, &failure) {
+        *mir = Mir::Constant {
+            rows: Err(error.clone()),
+            types: mir.types(),
+        };
+    }
+    failure
+}
+
+/// Whether the plan has an expression that [`fold_settings`] replaces.
+pub(super) fn reads_settings(mir: &Mir) -> bool {
+    let mut found = false;
+    mir.visit(&mut |node| {
+        planner::mir::visit_scalars(node, &mut |root| found |= has_setting(root))
+    });
+    found
+}
+
+fn block_in_place_unless_cheap<T>(expr: &ScalarExpr, work: impl FnOnce() -> T) -> T {
+    if is_cheap(expr) {
+        work()
+    } else {
+        host::block_in_place(work)
+    }
+}
+
+fn evaluate(
+    expr: &ScalarExpr,
+    settings: &dyn planner::Settings,
+    ctx: &EvalCtx,
+) -> Result<Row, SqlError> {
+    let (mut bound, arena) = (expr.clone(), RowArena::new());
+    bound.visit_mut_post(&mut |part| {
+        if let Some(name) = setting_name(part) {
+            let value = settings.get(name);
+            *part = ScalarExpr::literal(
+                value.as_deref().map_or(Datum::Null, Datum::String),
+                SqlType::Text,
+            );
+        }
+    });
+    let datum = plan::guarded(|| bound.eval(ctx, &[], &arena))?;
+    Ok(Row::pack_slice(&[datum]))
+}
+
+/// Visits the largest parts of an expression that read settings and nothing else.
+fn visit_closed(expr: &mut ScalarExpr, f: &mut dyn FnMut(&mut ScalarExpr)) {
+    if !has_setting(expr) {
+        return;
+    }
+    if is_closed(expr, false) {
+        return f(expr);
+    }
+    for child in expr.children_mut() {
+        visit_closed(child, f);
+    }
+}
+
+fn has_setting(expr: &ScalarExpr) -> bool {
+    let mut found = false;
+    expr.visit(&mut |part| found |= setting_name(part).is_some());
+    found
 }
 
 /// The setting that an expression is. Names such as `pg_listening_channels` stand for functions,

@@ -1,6 +1,7 @@
 //! The values of functions that are constant within a statement, such as `now()` and
 //! `current_user`.
 
+use super::setting_params::{fold_settings, reads_settings};
 use crate::Attempt;
 use crate::context::TrackedCatalogFunctions;
 use crate::numbers::{CURRENT, SessionNumbers};
@@ -85,7 +86,13 @@ impl StatementValues<'_> {
     }
 
     fn replace_in_plan(&self, mir: &mut Mir, except: &[Unmaterializable]) -> bool {
-        let mut volatile = false;
+        let mut volatile = reads_settings(mir);
+        if volatile {
+            self.is_single_use.set(true);
+            let mut ctx = self.view.eval.clone();
+            ctx.format.now = Some(self.now);
+            fold_settings(mir, self.view.settings, &ctx);
+        }
         mir.visit_mut_post(&mut |node| {
             planner::mir::visit_scalars_mut(node, &mut |e| volatile |= self.replace(e, except));
         });

@@ -102,6 +102,7 @@ impl<'m> PartitionCheck<'m> {
             | Mir::Threshold { .. }
             | Mir::Union { .. }
             | Mir::ArrangeBy { .. }
+            | Mir::Barrier { .. }
             | Mir::Window { .. } => {
                 passes_through(plan, column)
                     && plan.children().into_iter().all(|of| self.carries(of, e))

@@ -71,6 +71,11 @@ pub trait OptimizerCatalog {
     /// anything else. The columns of a plain view may be followed by its sort keys.
     fn definition(&self, id: GlobalId) -> Option<Result<Arc<Mir>, SqlError>>;
 
+    /// The same as a part of a materialized view: see [`Definitions::maintained_query`].
+    fn maintained_definition(&self, id: GlobalId) -> Option<Result<Arc<Mir>, SqlError>> {
+        self.definition(id)
+    }
+
     /// How many columns of its own a plain view has; `None` for anything else.
     fn view_arity(&self, _id: GlobalId) -> Option<usize> {
         None
@@ -142,6 +147,23 @@ pub trait Definitions {
     /// depends on the views through which it is read.
     fn query(&self, catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Arc<Mir>, SqlError>;
 
+    /// The same without the policies of the view's inputs. A materialized view has the same rows for
+    /// all readers, also where it is computed from its definition.
+    fn maintained_query(
+        &self,
+        catalog: &Catalog,
+        id: GlobalId,
+        sql: &str,
+    ) -> Result<Arc<Mir>, SqlError> {
+        self.query(catalog, id, sql)
+    }
+
+    /// Whether policies apply below a plain view. Its indexes then have rows that the reader must not
+    /// see.
+    fn is_restricted(&self, _catalog: &Catalog, _view: GlobalId) -> bool {
+        false
+    }
+
     /// The `now()` of the statement that reads the views, if there is one.
     fn now(&self) -> Option<ScalarExpr> {
         None
@@ -176,7 +198,21 @@ pub struct CatalogOracle<'a> {
     /// The current number of rows in a shard, or 0 if it is unknown.
     pub shard_rows: &'a dyn Fn(ShardId) -> u64,
     /// The queries that were planned so far: one statement may read a view many times.
-    queries: RefCell<BTreeMap<GlobalId, Result<Arc<Mir>, SqlError>>>,
+    queries: PlannedQueries,
+    maintained_queries: PlannedQueries,
+}
+
+#[derive(Default)]
+struct PlannedQueries(RefCell<BTreeMap<GlobalId, Result<Arc<Mir>, SqlError>>>);
+
+impl PlannedQueries {
+    fn get_or_plan(
+        &self,
+        id: GlobalId,
+        plan: impl FnOnce() -> Result<Arc<Mir>, SqlError>,
+    ) -> Result<Arc<Mir>, SqlError> {
+        self.0.borrow_mut().entry(id).or_insert_with(plan).clone()
+    }
 }
 
 impl<'a> CatalogOracle<'a> {
@@ -192,7 +228,8 @@ impl<'a> CatalogOracle<'a> {
             assumed: vec![],
             check: &|| Ok(()),
             shard_rows: &|_| 0,
-            queries: RefCell::default(),
+            queries: PlannedQueries::default(),
+            maintained_queries: PlannedQueries::default(),
         }
     }
 
@@ -339,21 +376,17 @@ fn column_types(columns: &[Column]) -> Vec<ColumnType> {
 
 impl OptimizerCatalog for CatalogOracle<'_> {
     fn definition(&self, id: GlobalId) -> Option<Result<Arc<Mir>, SqlError>> {
-        let sql = match self.kind(id)? {
-            ItemKind::View(view) => &view.query_sql,
-            ItemKind::MaterializedView(view) => &view.query_sql,
-            ItemKind::Table(_)
-            | ItemKind::Source(_)
-            | ItemKind::Sink(_)
-            | ItemKind::Index(_)
-            | ItemKind::Sequence(_) => return None,
-        };
-        if let Some(known) = self.queries.borrow().get(&id) {
-            return Some(known.clone());
-        }
-        let planned = self.definitions.query(self.catalog, id, sql);
-        self.queries.borrow_mut().insert(id, planned.clone());
-        Some(planned)
+        let sql = self.catalog.item(id)?.query_sql()?;
+        Some(
+            self.queries
+                .get_or_plan(id, || self.definitions.query(self.catalog, id, sql)),
+        )
+    }
+
+    fn maintained_definition(&self, id: GlobalId) -> Option<Result<Arc<Mir>, SqlError>> {
+        let sql = self.catalog.item(id)?.query_sql()?;
+        let plan = || self.definitions.maintained_query(self.catalog, id, sql);
+        Some(self.maintained_queries.get_or_plan(id, plan))
     }
 
     fn view_arity(&self, id: GlobalId) -> Option<usize> {
@@ -380,6 +413,9 @@ impl OptimizerCatalog for CatalogOracle<'_> {
         // A stored relation can be read without an index that is not built yet. A plain view would
         // have to be computed in full.
         let is_stored = !matches!(self.kind(id), Some(ItemKind::View(_)));
+        if !is_stored && !found.is_empty() && self.definitions.is_restricted(self.catalog, id) {
+            return vec![];
+        }
         let is_built = |a: &Arrangement| self.is_built(a.export) || !is_stored || a.export == id;
         found.retain(|a| is_built(a) && (self.with_outdated || !self.is_outdated(id, a)));
         found.retain(|a| !self.skipped.contains(&a.export));
@@ -512,6 +548,10 @@ pub(crate) struct CreatedBefore<'a> {
 impl OptimizerCatalog for CreatedBefore<'_> {
     fn definition(&self, id: GlobalId) -> Option<Result<Arc<Mir>, SqlError>> {
         self.catalog.definition(id)
+    }
+
+    fn maintained_definition(&self, id: GlobalId) -> Option<Result<Arc<Mir>, SqlError>> {
+        self.catalog.maintained_definition(id)
     }
 
     fn view_arity(&self, id: GlobalId) -> Option<usize> {

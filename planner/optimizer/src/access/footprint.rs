@@ -204,9 +204,10 @@ impl Pushdown {
                 partition_key: key,
                 ..
             } => below(input, moved(&clauses, |c| key.contains(&c).then_some(c))),
-            Mir::Negate { input } | Mir::Threshold { input } | Mir::ArrangeBy { input, .. } => {
-                below(input, clauses)
-            }
+            Mir::Negate { input }
+            | Mir::Threshold { input }
+            | Mir::ArrangeBy { input, .. }
+            | Mir::Barrier { input } => below(input, clauses),
             Mir::Union { inputs } => inputs
                 .iter()
                 .try_for_each(|input| below(input, clauses.clone())),

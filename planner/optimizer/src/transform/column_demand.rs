@@ -222,6 +222,9 @@ fn narrow(mir: Mir, demand: &Demand, uses: &mut Uses) -> Mir {
                 .map(|input| narrow(input, demand, uses))
                 .collect(),
         },
+        Mir::Barrier { input } => Mir::Barrier {
+            input: boxed(narrow(*input, demand, uses)),
+        },
         Mir::ArrangeBy { input, keys } => {
             let all: Demand = (0..input.arity()).collect();
             let input = boxed(narrow(*input, &all, uses));

@@ -194,6 +194,7 @@ fn is_expensive(mir: &Mir) -> bool {
         Mir::Map { input, .. }
         | Mir::Filter { input, .. }
         | Mir::Project { input, .. }
+        | Mir::Barrier { input }
         | Mir::Negate { input } => is_expensive(input),
         Mir::Union { inputs } => inputs.iter().any(is_expensive),
         Mir::Constant { .. } | Mir::Get { .. } | Mir::Let { .. } | Mir::ArrangeBy { .. } => false,

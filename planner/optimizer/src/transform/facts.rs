@@ -68,6 +68,7 @@ pub fn constants(mir: &Mir) -> BTreeMap<usize, ScalarExpr> {
         | Mir::Threshold { input }
         | Mir::Negate { input }
         | Mir::ArrangeBy { input, .. }
+        | Mir::Barrier { input }
         | Mir::Window { input, .. } => constants(input),
         Mir::FlatMap { input, .. } => constants(input),
         Mir::Reduce {

@@ -64,6 +64,7 @@ fn is_empty_result(mir: &Mir) -> bool {
         | Mir::Negate { input }
         | Mir::Threshold { input }
         | Mir::ArrangeBy { input, .. }
+        | Mir::Barrier { input }
         | Mir::Window { input, .. } => is_empty(input),
         Mir::TopK { input, limit, .. } => {
             is_empty(input)
@@ -106,7 +107,11 @@ fn single_union(mir: &mut Mir) -> Option<Mir> {
 fn is_foldable(mir: &Mir) -> bool {
     let constants = mir.children().iter().all(|c| matches!(c, Mir::Constant { rows, .. } if rows.as_ref().is_ok_and(|r| r.len() <= ROWS_MAX)));
     let operator = match mir {
-        Mir::Constant { .. } | Mir::Get { .. } | Mir::Let { .. } | Mir::ArrangeBy { .. } => false,
+        Mir::Constant { .. }
+        | Mir::Get { .. }
+        | Mir::Let { .. }
+        | Mir::ArrangeBy { .. }
+        | Mir::Barrier { .. } => false,
         // A recursion may not terminate.
         Mir::Recursive { .. } => false,
         Mir::FlatMap { func, .. } => !func.reads_catalog(),

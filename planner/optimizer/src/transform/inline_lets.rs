@@ -84,6 +84,7 @@ fn is_cheap(mir: &Mir) -> bool {
         | Mir::Threshold { .. }
         | Mir::Union { .. }
         | Mir::ArrangeBy { .. }
+        | Mir::Barrier { .. }
         | Mir::Recursive { .. }
         | Mir::Window { .. } => false,
     }

@@ -103,7 +103,9 @@ struct Inliner<'a> {
     next_local: u64,
     inlined: BTreeSet<GlobalId>,
     /// The sizes of the inlined views.
-    sizes: BTreeMap<GlobalId, Size>,
+    sizes: BTreeMap<(GlobalId, bool), Size>,
+    /// Whether the plan at hand is a part of a materialized view.
+    is_maintained: bool,
 }
 
 impl<'a> Inliner<'a> {
@@ -114,6 +116,7 @@ impl<'a> Inliner<'a> {
             next_local: 0,
             inlined: BTreeSet::new(),
             sizes: BTreeMap::new(),
+            is_maintained: false,
         }
     }
 
@@ -147,6 +150,7 @@ impl<'a> Inliner<'a> {
             | Mir::Threshold { .. }
             | Mir::Union { .. }
             | Mir::ArrangeBy { .. }
+            | Mir::Barrier { .. }
             | Mir::Recursive { .. }
             | Mir::Window { .. } => 1,
         };
@@ -154,15 +158,15 @@ impl<'a> Inliner<'a> {
     }
 
     fn relation_size(&mut self, id: GlobalId, arity: usize) -> Result<Size, SqlError> {
-        if let Some(size) = self.sizes.get(&id) {
+        if let Some(size) = self.sizes.get(&(id, self.is_maintained)) {
             return Ok(*size);
         }
         self.catalog.check()?;
         let Some(definition) = self.definition(id, arity)? else {
             return Ok(Size::LEAF);
         };
-        let size = self.size(&definition)?;
-        self.sizes.insert(id, size);
+        let size = self.inside(id, |inliner| inliner.size(&definition))?;
+        self.sizes.insert((id, self.is_maintained), size);
         Ok(size)
     }
 
@@ -182,7 +186,7 @@ impl<'a> Inliner<'a> {
                 };
                 self.inlined.insert(id);
                 unique_locals(mir, &mut self.next_local);
-                self.inline(mir)?;
+                self.inside(id, |inliner| inliner.inline(mir))?;
                 // The view's rows must be the same in every session, whether they are maintained or
                 // recomputed.
                 if self.catalog.has_kept_rows(id) {
@@ -195,6 +199,15 @@ impl<'a> Inliner<'a> {
         mir.children_mut()
             .into_iter()
             .try_for_each(|child| self.inline(child))
+    }
+
+    /// Runs `work` on the definition of a view.
+    fn inside<T>(&mut self, view: GlobalId, work: impl FnOnce(&mut Self) -> T) -> T {
+        let outside = self.is_maintained;
+        self.is_maintained |= self.catalog.maintained_by(view).is_some();
+        let result = work(self);
+        self.is_maintained = outside;
+        result
     }
 
     /// The definition to inline for a relation, of which `arity` columns are read.
@@ -216,6 +229,9 @@ impl<'a> Inliner<'a> {
         // Rows that are kept lack the sort keys.
         if kept && self.catalog.view_arity(id).is_none_or(|own| arity <= own) {
             return Ok(None);
+        }
+        if self.is_maintained || self.catalog.maintained_by(id).is_some() {
+            return self.catalog.maintained_definition(id).transpose();
         }
         self.catalog.definition(id).transpose()
     }

@@ -354,6 +354,7 @@ fn selectivity(input: &Mir, base: f64) -> f64 {
         Mir::Map { input, .. }
         | Mir::Project { input, .. }
         | Mir::ArrangeBy { input, .. }
+        | Mir::Barrier { input }
         | Mir::Window { input, .. } => selectivity(input, base),
         Mir::Reduce { input, .. } => selectivity(input, base).sqrt(),
         Mir::Join { inputs, .. } => inputs

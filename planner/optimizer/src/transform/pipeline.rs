@@ -15,6 +15,7 @@ use crate::transform::Maintenance;
 use crate::transform::array_joins::array_joins;
 use crate::transform::asof_joins::asof_joins;
 use crate::transform::band_joins::band_joins;
+use crate::transform::barriers::barriers;
 use crate::transform::column_demand::column_demand;
 use crate::transform::constant_joins::constant_joins;
 use crate::transform::cse::common_subplans;
@@ -115,6 +116,7 @@ pub const FINAL: &[(&str, Rewrite)] = &[
     ("common_subplans", common_subplans),
     ("column_demand", column_demand),
     ("inline_lets", in_place!(inline_lets)),
+    ("barriers", in_place!(barriers)),
     ("fuse", fuse),
     ("sum_scale", in_place!(sum_scale)),
 ];

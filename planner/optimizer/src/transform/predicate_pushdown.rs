@@ -46,6 +46,7 @@
 //!   first.
 //! * Below a Reduce, or across a join equality, if the conjunct can distinguish equal values, as a
 //!   cast to text does with 1.0 and 1.00.
+//! * Below a Barrier, if the conjunct can fail.
 //! * Into a recursion: a row that fails the filter may produce one that passes.
 //! * Into the subquery of a dependent join. Conjuncts move to the outer rows, from which the
 //!   subquery's keys are computed.
@@ -254,6 +255,15 @@ fn push(mir: Mir, predicates: Vec<ScalarExpr>, uses: &mut Uses) -> Mir {
                     keys,
                 },
                 predicates,
+            )
+        }
+        Mir::Barrier { input } => {
+            let (down, up) = split(predicates, crate::transform::barriers::may_cross);
+            filtered(
+                Mir::Barrier {
+                    input: boxed(push(*input, down, uses)),
+                },
+                up,
             )
         }
         Mir::ArrangeBy { input, keys } => filtered(

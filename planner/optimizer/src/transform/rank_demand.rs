@@ -158,6 +158,7 @@ fn visit(
         Mir::TopK { .. }
         | Mir::Threshold { .. }
         | Mir::ArrangeBy { .. }
+        | Mir::Barrier { .. }
         | Mir::Recursive { .. } => {
             for input in mir.children_mut() {
                 visit(input, vec![Demand::EXACT; input.arity()], false, locals);

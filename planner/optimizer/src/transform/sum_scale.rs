@@ -75,7 +75,8 @@ fn scales(mir: &mut Mir, locals: &mut BTreeMap<u64, Vec<Scale>>) -> Vec<Scale> {
         | Mir::TopK { input, .. }
         | Mir::Negate { input }
         | Mir::Threshold { input }
-        | Mir::ArrangeBy { input, .. } => scales(input, locals),
+        | Mir::ArrangeBy { input, .. }
+        | Mir::Barrier { input } => scales(input, locals),
         Mir::Join { inputs, .. } => inputs
             .iter_mut()
             .flat_map(|input| scales(input, locals))

@@ -103,6 +103,7 @@ fn pull_through(node: &mut Mir) -> Option<Vec<ScalarExpr>> {
         | Mir::Map { .. }
         | Mir::Filter { .. }
         | Mir::ArrangeBy { .. }
+        | Mir::Barrier { .. }
         | Mir::Recursive { .. } => None,
     }
 }

@@ -100,6 +100,10 @@ impl Printer<'_> {
                 self.line("Union");
                 self.indented(|p| inputs.iter().for_each(|input| p.mir(input)));
             }
+            Mir::Barrier { input } => {
+                self.line("Barrier");
+                self.indented(|p| p.mir(input));
+            }
             Mir::ArrangeBy { input, keys } => {
                 let columns = self.columns(input);
                 self.line(&format!("ArrangeBy keys=[{}]", keys_text(keys, &columns)));
@@ -276,7 +280,8 @@ impl Printer<'_> {
             | Mir::TopK { input, .. }
             | Mir::Negate { input }
             | Mir::Threshold { input }
-            | Mir::ArrangeBy { input, .. } => self.columns(input),
+            | Mir::ArrangeBy { input, .. }
+            | Mir::Barrier { input } => self.columns(input),
         }
     }
 }

@@ -118,6 +118,7 @@ impl Mfp {
             | Mir::Threshold { .. }
             | Mir::Union { .. }
             | Mir::ArrangeBy { .. }
+            | Mir::Barrier { .. }
             | Mir::Recursive { .. }
             | Mir::Window { .. } => (Mfp::identity(mir.arity()), mir),
         }

@@ -27,9 +27,10 @@ impl Mir {
             Mir::Get { keys, .. } => keys.clone(),
             Mir::Let { body, .. } => body.keys(),
             Mir::Project { input, outputs } => projected(input.keys(), outputs),
-            Mir::Map { input, .. } | Mir::Threshold { input } | Mir::ArrangeBy { input, .. } => {
-                input.keys()
-            }
+            Mir::Map { input, .. }
+            | Mir::Threshold { input }
+            | Mir::ArrangeBy { input, .. }
+            | Mir::Barrier { input } => input.keys(),
             Mir::FlatMap { .. }
             | Mir::Negate { .. }
             | Mir::Union { .. }

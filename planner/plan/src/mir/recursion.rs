@@ -46,6 +46,7 @@ fn is_empty(mir: &Mir, empty: &[u64]) -> bool {
         | Mir::Negate { input }
         | Mir::Threshold { input }
         | Mir::ArrangeBy { input, .. }
+        | Mir::Barrier { input }
         | Mir::Window { input, .. } => is_empty(input, empty),
         Mir::Join { inputs, .. } => inputs.iter().any(|input| is_empty(input, empty)),
         Mir::Union { inputs } => inputs.iter().all(|input| is_empty(input, empty)),

@@ -71,7 +71,8 @@ impl Mir {
             Mir::TopK { input, .. }
             | Mir::Negate { input }
             | Mir::Threshold { input }
-            | Mir::ArrangeBy { input, .. } => input.types(),
+            | Mir::ArrangeBy { input, .. }
+            | Mir::Barrier { input } => input.types(),
             Mir::Union { inputs } => {
                 let mut types = inputs[0].types();
                 for input in &inputs[1..] {

@@ -8,6 +8,8 @@ use crate::query::function::enum_fn::enum_function;
 use crate::query::function::lock_fn::lock_function;
 use crate::query::function::sequence_fn::sequence_function;
 use crate::query::function::sql_function::function_in_sql;
+use crate::query::inline::InlineMode;
+use crate::query::row_security::Reader;
 use crate::query::select::project_set::refuse_table_functions;
 use crate::query::{Ctx, QueryContext};
 use crate::session::SessionView;
@@ -504,7 +506,9 @@ fn current_setting(
     let message = format!("unrecognized configuration parameter \"{name}\"");
     let error = SqlError::new(SqlState::UNDEFINED_OBJECT, message);
     let is_required = !missing_ok && settings.are_known();
-    if is_required && settings.get(&lower).is_none() {
+    // The sessions that use a definition may have a custom setting that this one lacks.
+    let is_read_now = !name.contains('.') || qcx.inlining.mode == InlineMode::Statement;
+    if is_required && is_read_now && settings.get(&lower).is_none() {
         let error = error.at(at);
         return Err(match settings.similar(&lower) {
             Some(similar) => error.with_hint(did_you_mean_setting(&similar)),
@@ -513,7 +517,8 @@ fn current_setting(
     }
     // The setting may have changed by the time the plan is reused or the view is read.
     let mut value = HirScalar::Unmaterializable(Unmaterializable::Setting(lower));
-    if is_required && name.contains('.') {
+    let is_in_policy = qcx.reader.as_ref().is_some_and(Reader::is_in_policy);
+    if is_required && name.contains('.') || is_in_policy && !missing_ok {
         // Another session that uses the plan may lack a custom setting.
         let missing = HirScalar::Literal(Err(error), SqlType::Text.nullable(true));
         value = HirScalar::call("coalesce", vec![value, missing], SqlType::Text);

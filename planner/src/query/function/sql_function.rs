@@ -159,7 +159,12 @@ const DEFINITIONS: &[Definition] = &[
             join information_schema.columns c on c.table_schema = n.nspname and c.table_name = r.relname and c.column_name = a.attname
             where a.attrelid = relation and a.attnum = attribute)",
     },
-    // The session tells the microseconds since 2000.
+    Definition { name: "row_security_active", args: RELATION, returns: "bool",
+        body: "exists (select from pg_catalog.pg_class c, pg_catalog.pg_roles r
+            where c.oid = relation and r.rolname = current_user
+            and c.relrowsecurity and not r.rolsuper and not r.rolbypassrls
+            and (c.relforcerowsecurity or not pg_catalog.pg_has_role(c.relowner, 'usage')))", },
+// The session tells the microseconds since 2000.
     Definition {
         name: "pg_postmaster_start_time",
         args: &[],
@@ -273,6 +278,9 @@ pub(super) fn function_in_sql(
             hidden: false,
             is_function_result: false,
         });
+    }
+    if name == "row_security_active" && qcx.session.catalog.level < repr::Level(3) {
+        return Err(SqlError::needs_upgrade("row-level security"));
     }
     let body = syntax::parse::parse_expr(definition.body)?;
     // Use a separate planner, so that notes about the definition's text stay out of the

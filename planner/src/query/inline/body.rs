@@ -5,6 +5,7 @@ use super::{BodyPlan, InlineMode, Inlining, arguments, result};
 use crate::hir::{Hir, HirScalar};
 use crate::params::ParamTypes;
 use crate::query::order::input::as_source;
+use crate::query::row_security::Reader;
 use crate::query::{Ctx, Env, QueryContext, needs, plan_query, retype, scalar_for};
 use crate::scope::{Scope, ScopeColumn};
 use crate::session::SessionView;
@@ -53,6 +54,7 @@ pub(crate) fn validate(
         at: 0,
     };
     qcx.inlining.mode = InlineMode::Validation;
+    qcx.reader = None;
     rows(qcx, &call, false).map(drop)
 }
 
@@ -142,6 +144,7 @@ fn inside<T>(
     }
     let mut inner = QueryContext::new(&session, ParamTypes::forbidden());
     inner.stored = is_canonical;
+    inner.reader = qcx.reader.as_ref().map(Reader::in_function);
     inner.inlining = Inlining {
         mode: *mode,
         stack: [&stack[..], &[function.id]].concat(),

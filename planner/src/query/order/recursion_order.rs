@@ -175,6 +175,7 @@ fn is_empty_without(step: &Hir, id: u64) -> bool {
         | Hir::TopK { input, .. }
         | Hir::Negate { input }
         | Hir::Threshold { input }
+        | Hir::Barrier { input }
         | Hir::Window { input, .. } => is_empty(input),
         Hir::Reduce {
             input, group_key, ..

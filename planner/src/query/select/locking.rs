@@ -1,8 +1,12 @@
 //! FOR UPDATE and its like: whose rows a query locks, and by which columns they are found again.
 
 use super::is_grouped;
+use crate::hir::ColumnRef;
 use crate::hir::HirScalar;
+use crate::names::Relation;
 use crate::query::function::lock_fn::check_session_has_locks;
+use crate::query::relation_hir;
+use crate::query::row_security::{RelationPolicies, schema_name};
 use crate::query::with::recursive::is_with_query;
 use crate::query::{Env, QueryContext};
 use crate::scope::{RelationName, Scope};
@@ -10,6 +14,7 @@ use crate::session::SessionView;
 use crate::statement::{LockWait, LockedKey, LockedRows, LockedTable};
 use crate::types::coerce::Typed;
 use catalog::lock_mode::RowLockMode;
+use catalog::security::{PolicyClause, PolicyCommand};
 use catalog::{Item, ItemKind, Table};
 use repr::{SqlError, SqlState};
 use std::collections::BTreeSet;
@@ -114,6 +119,47 @@ pub(super) fn own_locks(qcx: &QueryContext<'_>) -> Vec<Clause> {
             vec![]
         }
     }
+}
+
+/// The conditions of the policies for UPDATE on the locked tables, over the columns of FROM. They need
+/// no barrier, because the role may read the rows that they leave out.
+pub(super) fn update_policies(
+    qcx: &QueryContext<'_>,
+    clauses: &[Clause],
+    scope: &Scope,
+) -> Result<Vec<HirScalar>, SqlError> {
+    let (catalog, mut predicates) = (qcx.session.catalog, vec![]);
+    for (relation, table) in &scope.tables {
+        let locks = |clause: &Clause| {
+            clause.of.is_empty() || clause.of.iter().any(|(name, _)| *name == relation.name)
+        };
+        let Some(item) = catalog.item(*table).filter(|_| clauses.iter().any(locks)) else {
+            continue;
+        };
+        let Some(policies) = RelationPolicies::of(qcx, item, None) else {
+            continue;
+        };
+        let (_, own) = relation_hir(&Relation::Item(item), schema_name(catalog, item))?;
+        let places = own.columns.iter().map(|own| {
+            scope.columns.iter().position(|column| {
+                column.origin == own.origin
+                    && column
+                        .relation
+                        .as_ref()
+                        .is_some_and(|of| Rc::ptr_eq(of, relation))
+            })
+        });
+        let places: Option<Vec<usize>> = places.collect();
+        let places = places.ok_or_else(|| SqlError::internal("a locked table lacks a column"))?;
+        for mut policy in policies.conditions(&own, PolicyClause::Using(PolicyCommand::Update))? {
+            policy.condition.map_columns(&mut |column| ColumnRef {
+                index: places[column.index],
+                ..column
+            });
+            predicates.extend(policy.condition.into_conjuncts());
+        }
+    }
+    Ok(predicates)
 }
 
 /// The columns that have to follow those of the answer.

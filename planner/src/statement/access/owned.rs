@@ -110,7 +110,19 @@ pub(super) fn drop_owned(
         cascade,
         force: false,
     };
-    let dropped = drop_all(session, &drop, dropped, wanted, &[])?;
+    let mut dropped = drop_all(session, &drop, dropped, wanted, &[])?;
+    let protected = catalog.security.keys().filter_map(|id| catalog.item(*id));
+    for relation in protected.filter(|item| here.contains(&item.schema)) {
+        // A role must not free itself from a restrictive policy.
+        let policies = &catalog.security_of(relation.id).policies;
+        if policies
+            .iter()
+            .any(|policy| !policy.is_permissive && !policy.roles.is_disjoint(&by))
+        {
+            session.guard()?.check_owner(Subject::Item(relation.id))?;
+        }
+        dropped.drop_from_policies(catalog, relation.id, &by);
+    }
     let mut plan = RolePlan::of_members("DROP OWNED");
     let is_gone = |on: &Subject| match on {
         Subject::Item(id) => dropped.ids.contains(id),

@@ -17,6 +17,7 @@ pub(crate) mod rename;
 mod retype;
 
 use self::names::with_new_texts;
+use super::policy::options::altered_security;
 use crate::hir::HirScalar;
 use crate::names::Relation;
 use crate::plans::AlterLocking;
@@ -27,10 +28,12 @@ use crate::statement::ddl::rules::{check_rules_known, dependents};
 use crate::statement::ddl::temporary::check_defaults_last;
 use crate::statement::definition::declared::change_parameters;
 use crate::statement::query::{item_kind, item_of_kind};
+use crate::statement::rights::name_of;
 use crate::statement::volatile_calls::of_new_columns;
 use crate::statement::{RowRules, StatementContext};
 use catalog::lock_mode::LockMode;
 use catalog::rules::{ForeignKey, Rule};
+use catalog::security::RelationSecurity;
 use catalog::{Catalog, Item, ItemKind, Table};
 use plan::ScalarExpr;
 use repr::{GlobalId, Notice, SqlError, SqlState};
@@ -65,11 +68,12 @@ struct Draft {
     typed: BTreeSet<usize>,
     /// A column was dropped.
     has_other_columns: bool,
-    /// Views that cannot exist without what was dropped, each with the reason.
+    /// Views and policies that cannot exist without what was dropped, each with the reason.
     broken: Vec<(GlobalId, String)>,
     sequences: SequenceChanges,
     notices: Vec<Notice>,
     locking: AlterLocking,
+    security: Option<RelationSecurity>,
 }
 
 impl Draft {
@@ -132,6 +136,8 @@ fn pass(action: &AlterAction) -> u8 {
         | AlterAction::SetIdentity { .. } => 5,
         AlterAction::ValidateConstraint(_)
         | AlterAction::Owner(_)
+        | AlterAction::EnableRowSecurity(_)
+        | AlterAction::ForceRowSecurity(_)
         | AlterAction::Storage
         | AlterAction::Parameters { .. }
         | AlterAction::Triggers { .. }
@@ -204,11 +210,19 @@ pub(super) fn alter_actions(
     let ItemKind::Table(table) = &item.kind else {
         return alter_other(scx.session, item, kind, actions);
     };
-    if !actions.iter().all(|a| matches!(a, AlterAction::Owner(_))) {
+    if !actions.iter().all(|a| {
+        matches!(
+            a,
+            AlterAction::Owner(_)
+                | AlterAction::EnableRowSecurity(_)
+                | AlterAction::ForceRowSecurity(_)
+        )
+    }) {
         crate::statement::connector::ingest::check_not_upstream(scx.session.catalog, item)?;
     }
     let mut draft = draft(scx.session, item, table);
     draft.locking = locking_of(actions);
+    draft.security = altered_security(scx.session, item, actions, &mut draft.notices)?;
     let mut ordered: Vec<&AlterAction> = actions.iter().collect();
     ordered.sort_by_key(|action| pass(action));
     for action in ordered {
@@ -254,6 +268,7 @@ fn draft(session: &SessionView<'_>, item: &Item, table: &Table) -> Draft {
         has_other_columns: false,
         locking: AlterLocking::First(LockMode::AccessExclusive),
         broken: vec![],
+        security: None,
         sequences: SequenceChanges::default(),
         notices: vec![],
     }
@@ -287,6 +302,8 @@ fn alter_action(
             Ok(())
         }
         AlterAction::Storage => Ok(()),
+        // The draft has them already.
+        AlterAction::EnableRowSecurity(_) | AlterAction::ForceRowSecurity(_) => Ok(()),
         AlterAction::Parameters { options, resets } => {
             check_rules_known(scx.session, "a storage parameter")?;
             change_parameters(&mut draft.rules, options, *resets)
@@ -415,8 +432,14 @@ fn finish_draft(
         sequences,
         mut notices,
         locking,
+        mut security,
     } = draft;
     let drop = drop_broken(session, item.id, broken, unlinked)?;
+    if let Some(security) = &mut security
+        && let Some(left) = drop.as_ref().and_then(|drop| drop.security.get(&item.id))
+    {
+        security.policies.clone_from(&left.policies);
+    }
     notices.extend(drop.iter().flat_map(|drop| drop.notices.clone()));
     for id in drop.iter().flat_map(|drop| &drop.ids) {
         after.items.remove(id);
@@ -462,6 +485,7 @@ fn finish_draft(
         sequences,
         notices,
         locking,
+        security,
         ..AlterPlan::of_items(kind, item.id, updates)
     })))
 }
@@ -479,12 +503,21 @@ fn drop_broken(
     let mut ids: Vec<GlobalId> = broken.iter().map(|(id, _)| *id).collect();
     ids.sort_unstable();
     ids.dedup();
+    let (policies, ids): (Vec<GlobalId>, Vec<GlobalId>) = ids
+        .into_iter()
+        .partition(|id| session.catalog.policy(*id).is_some());
     let items = ids.iter().filter_map(|id| session.catalog.item(*id));
     let items = items.filter(|item| !matches!(item.kind, ItemKind::Index(_)));
     let names = items.map(|item| format!("{} {}", item_kind(item).name(), item.name));
     let (foreign, constraints): (Vec<GlobalId>, Vec<String>) = unlinked.into_iter().unzip();
-    let names = names.chain(constraints).collect();
+    let of_policies = policies
+        .iter()
+        .map(|id| name_of(session.catalog, &catalog::Subject::Policy(*id)));
+    let names = names.chain(constraints).chain(of_policies).collect();
     let mut plan = drop_cascade(session, &ids, names)?;
+    for policy in policies {
+        plan.drop_policy(session.catalog, policy);
+    }
     plan.losses = dependents::losses(session, &[], &foreign);
     // The draft has the rules of the table itself.
     plan.losses.retain(|loss| loss.table != table);
@@ -499,10 +532,15 @@ fn alter_other(
     actions: &[AlterAction],
 ) -> Result<Plan, SqlError> {
     let mut changed = Item::clone(item);
+    let mut notices = vec![];
+    let security = altered_security(session, item, actions, &mut notices)?;
     for action in actions {
         match action {
             AlterAction::Owner(owner) => changed.owner = owner::owner_named(session, owner)?,
-            AlterAction::Storage => {}
+            AlterAction::Storage
+            | AlterAction::EnableRowSecurity(_)
+            | AlterAction::ForceRowSecurity(_) => {}
+            AlterAction::Parameters { .. } if matches!(item.kind, ItemKind::View(_)) => {}
             AlterAction::Parameters { .. } => {
                 let kind = kind.name().to_uppercase();
                 let what = format!("a storage parameter in ALTER {kind}");
@@ -532,16 +570,16 @@ fn alter_other(
             }
         }
     }
-    Ok(Plan::Ddl(DdlPlan::Alter(AlterPlan::of_items(
-        kind,
-        item.id,
-        vec![changed],
-    ))))
+    Ok(Plan::Ddl(DdlPlan::Alter(AlterPlan {
+        security,
+        notices,
+        ..AlterPlan::of_items(kind, item.id, vec![changed])
+    })))
 }
 
 impl AlterPlan {
     /// New definitions of items whose rows stay as they are.
-    fn of_items(kind: ObjectKind, id: GlobalId, updates: Vec<Item>) -> AlterPlan {
+    pub(super) fn of_items(kind: ObjectKind, id: GlobalId, updates: Vec<Item>) -> AlterPlan {
         AlterPlan {
             kind,
             tag: None,
@@ -555,6 +593,7 @@ impl AlterPlan {
             passes: RowRules::default(),
             references: vec![],
             drop: None,
+            security: None,
             sequences: SequenceChanges::default(),
             notices: vec![],
             locking: AlterLocking::First(LockMode::AccessExclusive),

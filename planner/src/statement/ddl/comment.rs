@@ -28,6 +28,9 @@ pub(crate) fn comment(session: &SessionView<'_>, comment: &Comment) -> Result<Pl
             })?
         }
         CommentOn::Function(name) => Subject::Function(session.function(name)?.id),
+        CommentOn::Policy { name, relation } => {
+            Subject::Policy(super::policy::policy_named(session, name, relation)?.id)
+        }
         CommentOn::Column(name) => column_named(session, name)?,
         CommentOn::Constraint { name, table } => constraint_of(session, name, table)?,
         CommentOn::Type(kind, name) => {

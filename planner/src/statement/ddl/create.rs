@@ -151,6 +151,7 @@ pub(crate) fn create_source(
         item,
         rules: vec![],
         replaces: None,
+        security: None,
         notices: vec![],
         with: vec![],
         temporary: TemporaryPlan::default(),

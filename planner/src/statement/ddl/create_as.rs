@@ -74,6 +74,7 @@ pub(crate) fn create_table_as(
         create: CreateItemPlan {
             item,
             replaces: None,
+            security: None,
             notices: vec![],
             with: vec![],
             rules: vec![],

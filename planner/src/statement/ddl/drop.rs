@@ -2,6 +2,7 @@
 
 use super::function::callers::object_name;
 use super::function::cascade::Cascade;
+use super::policy::dependencies::using_objects;
 use super::temporary::check_permanent;
 use crate::names::{Relation, schema_in_other_database};
 use crate::plans::{DdlPlan, DropPlan, Plan};
@@ -43,6 +44,7 @@ impl DropPlan {
             functions: BTreeSet::new(),
             externals: vec![],
             roles: vec![],
+            security: Default::default(),
         }
     }
 }
@@ -365,6 +367,15 @@ fn check_role_droppable(session: &SessionView<'_>, role: &Role) -> Result<(), Sq
     let granted = catalog.grants.naming(role.id);
     let granted = granted.filter(|on| !owned.contains(on));
     needed.extend(granted.map(|on| format!("privileges for {}", name_of(catalog, on))));
+    let policies = catalog
+        .policies()
+        .filter(|(_, policy)| policy.roles.contains(&role.id));
+    needed.extend(policies.map(|(_, policy)| {
+        format!(
+            "target of {}",
+            name_of(catalog, &Subject::Policy(policy.id))
+        )
+    }));
     let mut defaults = catalog.grants.defaults();
     if defaults.any(|(of, grants)| {
         let names = |grant: &Grant| grant.to == Some(role.id) || grant.by == role.id;
@@ -513,6 +524,21 @@ fn close_under_dependents(
         }
     }
     drop_defaults(session, &found, &mut blocked, &mut cascaded, plan);
+    let dropped = found
+        .iter()
+        .chain(&plan.functions)
+        .chain(&plan.types)
+        .copied()
+        .chain(callers.functions());
+    for (policy, used) in using_objects(session.catalog, &dropped.collect()) {
+        let name = name_of(session.catalog, &Subject::Policy(policy));
+        blocked.push(format!(
+            "{name} depends on {}",
+            object_name(session.catalog, used)
+        ));
+        cascaded.push(name);
+        plan.drop_policy(session.catalog, policy);
+    }
     // Referencing tables lose only their foreign keys.
     let referring = dependents::referring(session, &found, keys);
     for (table, key) in &referring {

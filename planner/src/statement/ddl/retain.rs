@@ -129,12 +129,20 @@ pub fn can_retain(item: &Item) -> bool {
     item.plan().is_some() || item.shard().is_some() && !item.has_progress()
 }
 
-/// Adds the item's RETAIN HISTORY to the statement that creates it. The stored text does not have
-/// it.
-pub(crate) fn with_retention(catalog: &Catalog, item: &Item, sql: String) -> String {
-    let Some(retention) = catalog.retentions.get(&item.id) else {
+/// Adds the item's RETAIN HISTORY and security options to the statement that creates it. The stored
+/// text does not have them.
+pub(crate) fn with_options(catalog: &Catalog, item: &Item, sql: String) -> String {
+    let retention = catalog
+        .retentions
+        .get(&item.id)
+        .map(|retention| format!("RETAIN HISTORY = FOR '{}'", interval_text(retention.for_us)));
+    let mut options = Vec::from_iter(retention.as_deref());
+    if item.query_sql().is_some() {
+        options.extend(catalog.security_of(item.id).view_options());
+    }
+    if options.is_empty() {
         return sql;
-    };
+    }
     let last = if let ItemKind::Index(index) = &item.kind {
         let predicate = predicate_of(catalog.rules.of(index.on), item.id);
         predicate.map(|predicate| format!(" WHERE ({predicate})"))
@@ -143,8 +151,7 @@ pub(crate) fn with_retention(catalog: &Catalog, item: &Item, sql: String) -> Str
     };
     let first = last.and_then(|last| sql.strip_suffix(&last));
     let (first, last) = sql.split_at(first.map_or(sql.len(), str::len));
-    let interval = interval_text(retention.for_us);
-    format!("{first} WITH (RETAIN HISTORY = FOR '{interval}'){last}")
+    format!("{first} WITH ({}){last}", options.join(", "))
 }
 
 /// In the largest unit that gives a whole number.

@@ -86,6 +86,7 @@ pub(crate) fn create_sequence(
     Ok(Plan::Ddl(DdlPlan::CreateSequence(CreateItemPlan {
         item,
         replaces: None,
+        security: None,
         notices: vec![],
         with: vec![],
         rules: vec![],

@@ -254,6 +254,7 @@ pub(crate) fn create_table(
         with: sequence_items(sequences, first, &item, taken),
         item,
         replaces: None,
+        security: None,
         notices: vec![],
         temporary: TemporaryPlan {
             schema: None,

@@ -1,5 +1,6 @@
 //! CREATE VIEW and CREATE MATERIALIZED VIEW.
 
+use super::policy::options::view_security;
 use super::temporary::TemporaryPlan;
 use crate::lower::lower;
 use crate::mir::level::not_yet;
@@ -55,7 +56,9 @@ pub(crate) fn create_view(
             None
         }
     };
-    let planner = QueryContext::of_definition(scx.session).with_clauses(scx.clauses.clone());
+    let planner = QueryContext::of_definition(scx.session)
+        .with_clauses(scx.clauses.clone())
+        .with_reader(None);
     let (hir, mut desc) = root_relation(&planner, &create.query)?;
     if planner.is_random() {
         // The view would mean something else each time it is used.
@@ -118,7 +121,9 @@ pub(crate) fn create_view(
             scx.needs.borrow_mut().extend(&planner.take_needs());
             // Dataflows begin to read the new inputs at once.
             for input in &depends_on {
-                scx.needs.borrow_mut().read_by(old, *input);
+                scx.needs
+                    .borrow_mut()
+                    .read_by(scx.session.catalog, old, *input);
             }
         }
     }
@@ -162,13 +167,22 @@ pub(crate) fn create_view(
             "Drop the view, and create it again.",
         ));
     }
+    let security = view_security(scx.session.catalog, &item, &create.options)?;
     if !readers.is_empty() {
         let mut after = scx.session.catalog.clone();
+        if let Some(security) = &security {
+            after.set_security(id, security);
+        }
         after.items.put(Arc::new(item.clone()));
         scx.session.guard()?.check_new_plans(&after, &readers)?;
     }
     Ok(if create.materialized {
-        let planned = CreateDataflowPlan { item, mir, desc };
+        let planned = CreateDataflowPlan {
+            item,
+            mir,
+            desc,
+            has_row_security: security.is_some_and(|security| security.is_enabled),
+        };
         Plan::Ddl(match replaced {
             None => DdlPlan::CreateMaterializedView(planned),
             Some(_) => DdlPlan::ReplaceMaterializedView(Box::new(ReplacementPlan {
@@ -183,6 +197,7 @@ pub(crate) fn create_view(
             item,
             rules: vec![],
             replaces: replaced.map(|old| old.id),
+            security,
             notices: vec![],
             with: vec![],
             temporary: TemporaryPlan::default(),

@@ -7,6 +7,7 @@ use crate::mir::level::scalar_at_level;
 use crate::names::{Relation, item_desc};
 use crate::query::from::any_time::read_at_any_time;
 use crate::query::mentions::{Mentions, mention_scope};
+use crate::query::row_security::Reader;
 use crate::query::{
     self, QueryContext, desc_scope, ordered_relation, relation_hir, root_relation, scalar_for,
 };
@@ -19,6 +20,7 @@ use crate::types::coerce::Typed;
 use catalog::{Catalog, ItemKind};
 use plan::scalar::EvalCtx;
 use plan::{Mir, ScalarExpr};
+use repr::RoleId;
 use repr::{ColumnOrigin, ColumnType, GlobalId, Level, RelationDesc, SchemaId, SqlError, SqlType};
 
 /// The database of an item; none if there is no such item.
@@ -86,11 +88,13 @@ pub fn plan_stored_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<M
 
 /// As [`plan_stored_query`]. The columns of a plain view are followed by the sort keys that are not
 /// among them. `any_time`: for a statement with AS OF, whose plan must rely on no constraint.
+/// `current_user`: the policies of its inputs apply as they do in a statement of this role.
 pub fn plan_ordered_query(
     catalog: &Catalog,
     id: GlobalId,
     sql: &str,
     any_time: bool,
+    current_user: Option<RoleId>,
 ) -> Result<Mir, SqlError> {
     let item = catalog.item(id);
     let is_plain = item.is_some_and(|item| matches!(item.kind, ItemKind::View(_)));
@@ -99,13 +103,25 @@ pub fn plan_ordered_query(
         with_sort_keys: is_plain,
         is_materialized: !is_plain,
         any_time,
+        reader: item
+            .filter(|_| is_plain)
+            .zip(current_user)
+            .map(|(item, role)| Reader::new(role).in_view(catalog, item)),
     };
-    plan_as(catalog, database_of(catalog, id), sql, &view, reading)
+    let mir = plan_as(catalog, database_of(catalog, id), sql, &view, reading)?;
+    Ok(if catalog.security_of(id).is_barrier {
+        Mir::Barrier {
+            input: Box::new(mir),
+        }
+    } else {
+        mir
+    })
 }
 
 /// How a view is read: see [`plan_ordered_query`].
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 struct ViewReadOptions {
+    reader: Option<Reader>,
     with_sort_keys: bool,
     is_materialized: bool,
     any_time: bool,
@@ -192,7 +208,9 @@ fn plan_as(
         store_constants(&mut query)?;
     }
     stored_session(catalog, database, |session| {
-        let planner = QueryContext::of_stored(session).with_clauses(clauses);
+        let planner = QueryContext::of_stored(session)
+            .with_clauses(clauses)
+            .with_reader(reading.reader);
         if reading.any_time {
             read_at_any_time(&planner);
         }

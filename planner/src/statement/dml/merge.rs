@@ -3,6 +3,7 @@
 //! Each row of the source is joined with the rows of the table that match it, or with none. For
 //! each pair the query computes which clause applies, and the row that this clause makes.
 
+use super::policies::TargetPolicies;
 use super::{INSERTED, Target, check_count, is_default};
 use crate::hir::{Hir, HirScalar, JoinKind};
 use crate::names::Relation;
@@ -81,11 +82,14 @@ pub(crate) fn merge(
         let new = clause + 1..clause + 1 + arity;
         let outputs = std::iter::once(clause).chain(0..arity).chain(new);
         let rows = pairs.map(columns.collect()).project(outputs.collect());
+        let policies = TargetPolicies::new(planner, &target)?;
+        let rows = policies.search(rows, None)?;
         let (rows, sequences) = lower_rows(planner, rows, 1 + 2 * arity)?;
         Ok(Plan::Write(WritePlan::Merge(MergePlan {
             table: target.item.id,
             rows,
             sequences,
+            checks: policies.of_merge(&clauses)?,
             clauses,
             rules: row_rules(scx.session, &target, |_| true)?,
         })))

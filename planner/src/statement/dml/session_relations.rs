@@ -14,11 +14,17 @@ pub const PAIRS: GlobalId = FIRST;
 /// For RETURNING with subqueries: each row that the clause sees, followed by its number (int8).
 pub const WRITTEN_ROWS: GlobalId = GlobalId(GlobalId::FIRST_USER.0 - 1);
 
+/// The rows of a table that a [`PolicyCheck`](crate::plans::PolicyCheck) examines.
+pub const CHECKED_ROWS: GlobalId = GlobalId(WRITTEN_ROWS.0 - 1);
+
+/// Stands for the rows of the written table until the planner knows which policies apply.
+pub(super) const TARGET_ROWS: GlobalId = GlobalId(CHECKED_ROWS.0 - 1);
+
 /// The rows that a data-modifying WITH query returns. `number` counts such queries of the
 /// statement.
 pub(super) fn returned_by(number: usize) -> Result<GlobalId, SqlError> {
     let id = GlobalId(FIRST.0 + 1 + number as u64);
-    if id < WRITTEN_ROWS {
+    if id < TARGET_ROWS {
         Ok(id)
     } else {
         Err(SqlError::too_complex())

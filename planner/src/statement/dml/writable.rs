@@ -6,8 +6,10 @@
 
 use super::Target;
 use crate::func::is_aggregate;
+use crate::hir::Hir;
 use crate::hir::{ColumnRef, HirScalar};
 use crate::query::function::table_function::is_table_function;
+use crate::query::row_security::Reader;
 use crate::query::{self, QueryContext};
 use crate::scope::{RelationName, Scope};
 use crate::session::SessionView;
@@ -32,6 +34,8 @@ pub(crate) struct ViewMapping {
     pub columns: Vec<(String, usize)>,
     /// Over the columns of the table: which rows the view has.
     pub conditions: Vec<HirScalar>,
+    /// For each view with `security_barrier`, the number of conditions up to its own.
+    barriers: Vec<usize>,
     /// The privileges that the owners of the views need for the subqueries of the conditions.
     pub needs: Needs,
     /// The view and those that it is made of.
@@ -42,6 +46,16 @@ impl ViewMapping {
     pub fn column(&self, name: &str) -> Option<usize> {
         let found = self.columns.iter().find(|(shown, _)| shown == name);
         found.map(|(_, column)| *column)
+    }
+
+    /// The rows of the table that the view has.
+    pub fn filter(&self, mut rows: Hir) -> Hir {
+        let mut start = 0;
+        for end in &self.barriers {
+            rows = rows.filter(self.conditions[start..*end].to_vec()).barrier();
+            start = *end;
+        }
+        rows.filter(self.conditions[start..].to_vec())
     }
 
     /// A condition over a row of the table that is `condition` for the rows of the view, and fails
@@ -187,7 +201,10 @@ pub(super) fn shown_table<'a>(
         &target,
         alias.as_ref().map(|alias| fold(&alias.name)),
     );
-    let planner = QueryContext::of_stored(session).with_clauses(clauses);
+    let reader = Reader::of_session(session).map(|reader| reader.in_view(session.catalog, item));
+    let planner = QueryContext::of_stored(session)
+        .with_clauses(clauses)
+        .with_reader(reader);
     let mut shown = ViewMapping {
         name: item.name.clone(),
         schema: match session.catalog.schemas.get(&item.schema) {
@@ -196,6 +213,7 @@ pub(super) fn shown_table<'a>(
         },
         columns: vec![],
         conditions: vec![],
+        barriers: vec![],
         needs: Needs::default(),
         views: vec![item.id],
     };
@@ -203,11 +221,17 @@ pub(super) fn shown_table<'a>(
         shown.views.extend(below.views);
         shown.conditions.extend(below.conditions);
         shown.needs = below.needs;
+        shown.barriers = below.barriers;
     }
     if let Some(selection) = &select.selection {
         let condition = query::condition(&planner, selection, &scope, "WHERE")?;
         shown.conditions.extend(condition.into_conjuncts());
-        shown.needs.extend(&planner.take_needs().of_view(item));
+        shown
+            .needs
+            .extend(&planner.take_needs().of_view(session.catalog, item));
+    }
+    if session.catalog.security_of(item.id).is_barrier {
+        shown.barriers.push(shown.conditions.len());
     }
     if select.projection.len() != view.columns.len() {
         return Err(unsupported("with a row in their select list"));

@@ -20,9 +20,11 @@ use crate::plans::{
     ControlPlan, CopyToSource, DdlPlan, DeclareSource, MergeKind, Plan, QueryPlan, SelectPlan,
     WritePlan,
 };
+use crate::query::mentions::Mentions;
 use crate::statement::ddl::function::callers::view_mentions;
 use crate::statement::{is_session_relation, plan_ordered_query};
 use catalog::grants::Privileges;
+use catalog::security::{PolicyClause, PolicyCommand};
 use catalog::{Catalog, Item, ItemKind};
 use plan::Mir;
 use repr::{GlobalId, RoleId, SqlError};
@@ -48,12 +50,15 @@ pub(super) struct Need {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Holder {
     Session,
+    /// The session's role, for a name in a policy or in a view with `security_invoker`. It needs no USAGE
+    /// on the schema.
+    Invoker,
     /// The owner of a view; `owner` once the view has been dropped.
     View {
         view: GlobalId,
         owner: RoleId,
-        /// The statement reads a materialized view that is made from the relation.
-        is_maintained: bool,
+        /// The nearest materialized view between the statement and the relation.
+        maintained: Option<GlobalId>,
     },
 }
 
@@ -65,14 +70,62 @@ enum AccessKind {
     Lock,
     /// The views between the statement and its table are known when it is planned.
     Write,
+    /// A function reads the relation below a materialized view, as the owner of that.
+    Bypass,
 }
 
 impl Holder {
-    fn owner_of(view: &Item, is_maintained: bool) -> Holder {
-        Holder::View {
+    /// The role as which a view uses its inputs. Below a materialized view, the owner of that takes the
+    /// place of the current user.
+    fn of_inputs(catalog: &Catalog, view: &Item, maintained: Option<GlobalId>) -> Holder {
+        let owned = if catalog.security_of(view.id).is_invoker {
+            maintained
+                .and_then(|id| catalog.item(id))
+                .map(|item| &**item)
+        } else {
+            Some(view)
+        };
+        owned.map_or(Holder::Invoker, |view| Holder::View {
             view: view.id,
             owner: view.owner,
-            is_maintained,
+            maintained,
+        })
+    }
+
+    pub fn maintained(self) -> Option<GlobalId> {
+        match self {
+            Holder::Session | Holder::Invoker => None,
+            Holder::View { maintained, .. } => maintained,
+        }
+    }
+
+    pub fn role(self, catalog: &Catalog, current_user: RoleId) -> RoleId {
+        match self {
+            Holder::Session | Holder::Invoker => current_user,
+            Holder::View { view, owner, .. } => catalog.item(view).map_or(owner, |view| view.owner),
+        }
+    }
+}
+
+impl Need {
+    /// Whether it asks for no privilege, only that no policy applies.
+    pub fn is_bypass(&self) -> bool {
+        self.usage == AccessKind::Bypass
+    }
+
+    /// The conditions of policies that this use of a relation evaluates.
+    pub fn policy_clauses(&self) -> &'static [PolicyClause] {
+        use PolicyClause::{Using, WithCheck};
+        match (self.usage, self.enough) {
+            (AccessKind::LookUp | AccessKind::Lock, _) => &[],
+            (_, Privileges::SELECT) => &[Using(PolicyCommand::Select)],
+            (_, Privileges::INSERT) => &[WithCheck(PolicyCommand::Insert)],
+            (_, Privileges::UPDATE) => &[
+                Using(PolicyCommand::Update),
+                WithCheck(PolicyCommand::Update),
+            ],
+            (_, Privileges::DELETE) => &[Using(PolicyCommand::Delete)],
+            (_, _) => &[],
         }
     }
 }
@@ -108,6 +161,28 @@ impl Needs {
         mentions.calls.iter().for_each(|call| needs.call(call.id));
         mentions.inlined_relations().for_each(|id| needs.read(id));
         mentions.looked_up.iter().for_each(|id| needs.look_up(*id));
+        Ok(needs)
+    }
+
+    /// The needs of a policy's condition, which applies to `by`.
+    pub(super) fn of_condition(
+        mentions: &Mentions,
+        by: Holder,
+        catalog: &Catalog,
+    ) -> Result<Needs, SqlError> {
+        let mut needs = Needs::default();
+        mentions.calls.iter().for_each(|call| needs.call(call.id));
+        mentions.looked_up.iter().for_each(|id| needs.look_up(*id));
+        for relation in mentions.relations.iter().skip(1) {
+            let is_in_function = relation.place.is_empty();
+            let by = if is_in_function || by == Holder::Session {
+                Holder::Invoker
+            } else {
+                by
+            };
+            needs.add(by, relation.id, Privileges::SELECT, AccessKind::Read);
+        }
+        needs.add_inputs(catalog)?;
         Ok(needs)
     }
 
@@ -167,14 +242,22 @@ impl Needs {
     }
 
     /// The relation is read with the rights of a view's owner.
-    pub(crate) fn read_by(&mut self, view: &Item, relation: GlobalId) {
-        let owner = Holder::owner_of(view, false);
+    pub(crate) fn read_by(&mut self, catalog: &Catalog, view: &Item, relation: GlobalId) {
+        let owner = Holder::of_inputs(catalog, view, None);
         self.add(owner, relation, Privileges::SELECT, AccessKind::Read);
     }
 
     /// The same reads, made by a view.
-    pub(crate) fn of_view(&self, view: &Item) -> Needs {
-        let by = Holder::owner_of(view, false);
+    pub(crate) fn of_view(&self, catalog: &Catalog, view: &Item) -> Needs {
+        self.held_by(Holder::of_inputs(catalog, view, None))
+    }
+
+    /// The same reads, made by a text whose names were looked up when it was stored.
+    pub(crate) fn of_stored_text(&self) -> Needs {
+        self.held_by(Holder::Invoker)
+    }
+
+    fn held_by(&self, by: Holder) -> Needs {
         Needs(self.0.iter().map(|need| Need { by, ..*need }).collect())
     }
 
@@ -193,7 +276,7 @@ impl Needs {
         let mut by = Holder::Session;
         for view in views.iter().filter_map(|id| catalog.item(*id)) {
             self.add(by, view.id, privilege, AccessKind::Write);
-            by = Holder::owner_of(view, false);
+            by = Holder::of_inputs(catalog, view, None);
         }
         self.add(by, table, privilege, AccessKind::Write);
     }
@@ -351,7 +434,18 @@ impl Needs {
     }
 
     fn add_query(&mut self, query: &Mir) {
-        query.depends_on().into_iter().for_each(|id| self.read(id));
+        self.add_reads(query.depends_on());
+    }
+
+    fn add_reads(&mut self, mut reads: BTreeSet<GlobalId>) {
+        for need in &self.0 {
+            if (need.by, need.usage) == (Holder::Invoker, AccessKind::Read) {
+                reads.remove(&need.relation);
+            }
+        }
+        for id in reads {
+            self.read(id);
+        }
     }
 
     /// A query that finds the rows to change. It reads their table and the conditions of its views
@@ -365,7 +459,7 @@ impl Needs {
                 reads.remove(&need.relation);
             }
         }
-        reads.into_iter().for_each(|id| self.read(id));
+        self.add_reads(reads);
     }
 
     /// Adds what the views that are read or locked need, down to the tables.
@@ -376,22 +470,27 @@ impl Needs {
             let Some(view) = catalog.item(need.relation) else {
                 continue;
             };
-            let is_maintained = match (need.usage, &view.kind) {
-                (AccessKind::Read, ItemKind::MaterializedView(_)) => true,
-                (AccessKind::Read | AccessKind::Lock, ItemKind::View(_)) => {
-                    matches!(need.by, Holder::View { is_maintained, .. } if is_maintained)
-                }
+            let maintained = match (need.usage, &view.kind) {
+                (AccessKind::Read, ItemKind::MaterializedView(_)) => Some(view.id),
+                (AccessKind::Read | AccessKind::Lock, ItemKind::View(_)) => need.by.maintained(),
                 (_, _) => continue,
             };
-            let by = Holder::owner_of(view, is_maintained);
-            if !seen.insert((by, need.enough, need.usage)) {
+            let by = Holder::of_inputs(catalog, view, maintained);
+            if !seen.insert((view.id, by, need.enough, need.usage)) {
                 continue;
             }
             // As in PostgreSQL, the functions of a view run with the privileges of its reader.
-            if !is_maintained && need.usage == AccessKind::Read {
+            if maintained.is_none() && need.usage == AccessKind::Read {
                 let own = Needs::of_calls(view, catalog)?;
                 waiting.extend(own.iter());
                 self.extend(&own);
+            }
+            let above = maintained.filter(|id| *id != view.id && !catalog.security.is_empty());
+            if let Some(above) = above.and_then(|id| catalog.item(id)) {
+                let by = Holder::of_inputs(catalog, above, maintained);
+                for relation in view_mentions(catalog, view)?.inlined_relations() {
+                    self.add(by, relation, Privileges::SELECT, AccessKind::Bypass);
+                }
             }
             for relation in inputs_of(view, catalog)? {
                 let kind = catalog.item(relation).map(|input| &input.kind);
@@ -419,9 +518,11 @@ fn inputs_of(view: &Item, catalog: &Catalog) -> Result<BTreeSet<GlobalId>, SqlEr
     let mut inputs: BTreeSet<GlobalId> = view.depends_on.iter().copied().filter(has_rows).collect();
     let is_superuser = catalog.role(view.owner).is_some_and(|role| role.superuser);
     if let ItemKind::View(plain) = &view.kind
-        && !is_superuser
+        && (!is_superuser || catalog.security_of(view.id).is_invoker)
     {
-        inputs.extend(plan_ordered_query(catalog, view.id, &plain.query_sql, false)?.depends_on());
+        inputs.extend(
+            plan_ordered_query(catalog, view.id, &plain.query_sql, false, None)?.depends_on(),
+        );
     }
     Ok(inputs)
 }

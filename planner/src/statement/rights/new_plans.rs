@@ -6,6 +6,7 @@
 
 use super::{Authorizer, Needs, name_of};
 use catalog::{Catalog, Item, Subject};
+use catalog::{Index, ItemKind};
 use repr::{GlobalId, SqlError};
 
 impl Authorizer<'_> {
@@ -39,6 +40,14 @@ impl Authorizer<'_> {
         } else {
             needs.remove_all(&Needs::of_maintaining(old, self.catalog)?);
         }
-        Authorizer::new(after, owner).check_needs(&needs)
+        let owner = Authorizer::new(after, owner);
+        // Readers apply a table's policies to the rows of its indexes.
+        let is_of_table =
+            |index: &Index| after.item(index.on).is_some_and(|on| on.shard().is_some());
+        if matches!(&new.kind, ItemKind::Index(index) if is_of_table(index)) {
+            owner.check_needs(&needs)
+        } else {
+            owner.check_unrestricted(&needs)
+        }
     }
 }

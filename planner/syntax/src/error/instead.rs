@@ -40,10 +40,6 @@ const INSTEAD: &[(&str, &str)] = &[
         "Use a view, or write the statements that the rule would add.",
     ),
     (
-        "CREATE POLICY",
-        "Use a view that shows only the rows that its readers may see.",
-    ),
-    (
         "CREATE STATISTICS",
         "Leave the statement out: queries are planned without statistics.",
     ),
@@ -108,22 +104,6 @@ const INSTEAD: &[(&str, &str)] = &[
         "Leave the statement out: this server has no such objects.",
     ),
     ("ALTER ROLE ALL", "Name the role."),
-    (
-        "ALTER TABLE ... ENABLE ROW",
-        "Use a view that shows only the rows that its readers may see.",
-    ),
-    (
-        "ALTER TABLE ... DISABLE ROW",
-        "Leave the action out: tables have no row security.",
-    ),
-    (
-        "ALTER TABLE ... FORCE ROW",
-        "Use a view that shows only the rows that its readers may see.",
-    ),
-    (
-        "ALTER TABLE ... NO FORCE",
-        "Leave the action out: tables have no row security.",
-    ),
     (
         "ALTER TABLE ... ENABLE",
         "Leave the action out: tables have neither triggers nor rules.",

@@ -2,4 +2,5 @@
 
 pub(super) mod grant;
 pub(super) mod login;
+pub(super) mod policy;
 pub(super) mod role;

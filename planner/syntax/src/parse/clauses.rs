@@ -99,6 +99,7 @@ fn apply_rule(pass: &mut ClausePass<'_>) -> Parse<()> {
         (_, Some(K::DO)) => dml::end_conflict_target(pass)?,
         (_, Some(K::EXCLUDE)) => window::exclusion(pass),
         (_, Some(K::FETCH)) => select::begin_fetch(pass),
+        (_, Some(K::FOR)) if is_command_of_policy(pass) => pass.copy(),
         (_, Some(K::FOR)) => locking::clause(pass)?,
         (_, Some(K::IGNORE | K::RESPECT)) => window::null_treatment(pass),
         (_, Some(K::NATIONAL | K::NCHAR)) => national_character(pass),
@@ -116,6 +117,12 @@ fn apply_rule(pass: &mut ClausePass<'_>) -> Parse<()> {
         _ => {}
     }
     Ok(())
+}
+
+/// FOR UPDATE in CREATE POLICY is no locking clause.
+fn is_command_of_policy(pass: &ClausePass<'_>) -> bool {
+    pass.outer_scopes.is_empty()
+        && matches!(pass.output.since(0), [first, second, ..] if super::is_keyword(first, Keyword::CREATE) && super::is_keyword(second, Keyword::POLICY))
 }
 
 struct ClausePass<'t> {

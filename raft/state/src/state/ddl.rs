@@ -1,5 +1,6 @@
 //! Catalog operations. If one of them is refused, the caller undoes all.
 
+use catalog::security::RelationSecurity;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -215,7 +216,11 @@ impl State {
                     || self.catalog.types.iter().any(|ty| ty.owner == *id)
                     || self.catalog.functions.iter().any(|f| f.owner == *id)
                     || self.catalog.externals.iter().any(|s| s.owner == *id);
-                if self.catalog.grants.names(*id) {
+                let has_policy = self
+                    .catalog
+                    .policies()
+                    .any(|(_, policy)| policy.roles.contains(id));
+                if has_policy || self.catalog.grants.names(*id) {
                     return Err(invalid(format!("{id} has privileges")));
                 }
                 if owns
@@ -243,6 +248,9 @@ impl State {
                 self.allow_connections(*database, *allowed)
             }
             CatalogOp::Retain { item, for_us } => self.retain(*item, *for_us),
+            CatalogOp::SetSecurity { relation, security } => {
+                self.set_security(*relation, security, ids)
+            }
             CatalogOp::SetGrants { on, grants } => self.set_grants(*on, grants),
             CatalogOp::SetSettings { of, values } => {
                 let catalog = self.catalog_mut();
@@ -378,6 +386,27 @@ impl State {
         }
         let all = Arc::make_mut(&mut self.catalog_mut().grants);
         all.set(on, grants.to_vec());
+        Ok(())
+    }
+
+    fn set_security(
+        &mut self,
+        relation: GlobalId,
+        security: &RelationSecurity,
+        ids: &mut Ids,
+    ) -> Result<(), Outcome> {
+        let catalog = &self.catalog;
+        let mut roles = security.policies.iter().flat_map(|policy| &policy.roles);
+        if catalog.item(relation).is_none() || roles.any(|role| catalog.role(*role).is_none()) {
+            return Err(Outcome::CatalogMoved);
+        }
+        let old = &catalog.security_of(relation).policies;
+        for policy in &security.policies {
+            if old.iter().all(|old| old.id != policy.id) {
+                ids.take(policy.id.0)?;
+            }
+        }
+        self.catalog_mut().set_security(relation, security);
         Ok(())
     }
 
@@ -766,6 +795,7 @@ impl State {
         catalog.names.remove(&(item.schema, item.name.clone()));
         catalog.narrow_indexes.remove(&id);
         catalog.retentions.remove(&id);
+        catalog.security.remove(&id);
         self.forget_switches(id);
         Some(item)
     }

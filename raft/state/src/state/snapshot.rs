@@ -26,6 +26,7 @@ use catalog::logins::Logins;
 use catalog::replacement::Replacements;
 use catalog::replan::Replans;
 use catalog::rules::Rule;
+use catalog::security::RelationSecurity;
 use catalog::session::{Gateway, Session};
 use catalog::settings::SessionSettings;
 use catalog::size::ClusterSize;
@@ -194,6 +195,8 @@ enum Frame {
     Sizes(BTreeMap<ClusterId, ClusterSize>),
     /// If there ever was a service. Comes after [`Frame::Members`].
     Pool(Pool),
+    /// One entry of [`Catalog::security`].
+    Security(GlobalId, Arc<RelationSecurity>),
 }
 
 /// How many events one frame has.
@@ -268,6 +271,9 @@ impl State {
         let retentions: Vec<_> = self.catalog.retentions.clone().into_iter().collect();
         for part in retentions.chunks(FRAME_KEYS) {
             frames.put(&Frame::Retentions(part.to_vec()))?;
+        }
+        for (relation, security) in &self.catalog.security {
+            frames.put(&Frame::Security(*relation, Arc::clone(security)))?;
         }
         self.write_key_uses(&mut frames)?;
         self.write_types(&mut frames)?;

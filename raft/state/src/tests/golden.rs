@@ -493,6 +493,58 @@ fn the_pool_keeps_its_bytes() {
 }
 
 #[test]
+fn policies_keep_their_bytes() {
+    use catalog::security::{Policy, PolicyCommand, RelationSecurity};
+    let (mut state, relation) = (with_tables(), GlobalId(16384));
+    let mut security = RelationSecurity {
+        is_enabled: true,
+        is_invoker: true,
+        ..RelationSecurity::default()
+    };
+    let commands = [
+        PolicyCommand::Select,
+        PolicyCommand::Insert,
+        PolicyCommand::Update,
+        PolicyCommand::Delete,
+    ];
+    for (command, id) in commands.map(Some).into_iter().chain([None]).zip(17000..) {
+        security.put(Policy {
+            id: GlobalId(id),
+            name: format!("p{id}"),
+            is_permissive: command.is_some(),
+            command,
+            roles: [DEFAULT_ROLE].into(),
+            using: Some("a = 1".into()),
+            check: None,
+        });
+    }
+    let mut set = txn(token(1, 1, 2));
+    set.catalog_ops = vec![
+        CatalogOp::SetSecurity {
+            relation,
+            security: security.clone(),
+        },
+        CatalogOp::Comment {
+            on: Subject::Policy(GlobalId(17000)),
+            text: Some("c".into()),
+        },
+    ];
+    let command = batch(3000, vec![set]);
+    state.apply(3, &command);
+    let mut bytes = vec![];
+    state.write_snapshot(&mut bytes).unwrap();
+    let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
+    assert_eq!(
+        *restored
+            .for_new_environment(2, 1, 4000)
+            .catalog()
+            .security_of(relation),
+        security
+    );
+    assert_eq!((xxh3_64(&command.encode()), xxh3_64(&bytes)), (0, 0));
+}
+
+#[test]
 fn processes_keep_their_bytes() {
     let (cluster, replica) = (DEFAULT_CLUSTER, crate::state::DEFAULT_REPLICA);
     let mut set = txn(token(1, 1, 1));

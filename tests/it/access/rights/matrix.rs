@@ -39,3 +39,9 @@ fn objects() {
 fn functions() {
     agrees_with_postgres("functions");
 }
+
+#[test]
+#[ignore = "slow"]
+fn policies() {
+    agrees_with_postgres("policies");
+}

@@ -8,6 +8,7 @@ use executor::query::paths::{ReadMethod, ReadPath, estimated_paths};
 use plan::explain::Names;
 use planner::Plan;
 use planner::plans::{ExplainPlan, QueryPlan, WritePlan};
+use planner::statement::rights::Authorizer;
 use repr::error::Result;
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
@@ -34,8 +35,19 @@ pub(super) async fn estimated(
     let Some(exec) = compiled.exec() else {
         return Ok(String::new());
     };
-    let paths = estimated_paths(attempt, exec, params, point).await?;
-    Ok(lines(attempt.txn.view(point).0.catalog(), &paths))
+    let mut paths = estimated_paths(attempt, exec, params, point).await?;
+    let catalog = attempt.txn.view(point).0.catalog();
+    // Estimates count the rows that policies and barriers hide.
+    let has_barrier = exec
+        .depends_on
+        .iter()
+        .any(|id| catalog.security_of(*id).is_barrier);
+    if has_barrier
+        || Authorizer::of(catalog, attempt.context.role())?.is_restricted(explain.target.reads())
+    {
+        paths.iter_mut().for_each(|path| path.estimate = None);
+    }
+    Ok(lines(catalog, &paths))
 }
 
 pub(super) fn lines(catalog: &Catalog, paths: &[ReadPath]) -> String {

@@ -37,7 +37,8 @@ fn dependence_in(mir: &Mir, locals: &mut BTreeMap<u64, Dependence>) -> Dependenc
         | Mir::FlatMap { input, .. }
         | Mir::Filter { input, .. }
         | Mir::Negate { input }
-        | Mir::ArrangeBy { input, .. } => dependence_in(input, locals),
+        | Mir::ArrangeBy { input, .. }
+        | Mir::Barrier { input } => dependence_in(input, locals),
         Mir::Reduce { input, .. }
         | Mir::TopK { input, .. }
         | Mir::Threshold { input }
@@ -91,7 +92,8 @@ pub fn copies_values(step: &Mir) -> bool {
         | Mir::Negate { .. }
         | Mir::Threshold { .. }
         | Mir::Union { .. }
-        | Mir::ArrangeBy { .. } => true,
+        | Mir::ArrangeBy { .. }
+        | Mir::Barrier { .. } => true,
     };
     by_itself && step.children().into_iter().all(copies_values)
 }
@@ -126,7 +128,8 @@ fn counts_rows(mir: &Mir, counted: &mut Vec<u64>) -> Option<bool> {
         | Mir::Filter { .. }
         | Mir::Join { .. }
         | Mir::Union { .. }
-        | Mir::ArrangeBy { .. } => {
+        | Mir::ArrangeBy { .. }
+        | Mir::Barrier { .. } => {
             let mut children = mir.children().into_iter();
             children.try_fold(false, |any, child| {
                 Some(counts_rows(child, counted)? || any)

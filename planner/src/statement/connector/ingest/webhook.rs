@@ -59,6 +59,7 @@ pub(super) fn webhook(
         item: connector_item(session, new, ItemKind::Source(source), secrets)?,
         rules: vec![],
         replaces: None,
+        security: None,
         notices: notices.into_iter().collect(),
         with: vec![],
         temporary: TemporaryPlan::default(),

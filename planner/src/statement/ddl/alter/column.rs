@@ -19,6 +19,7 @@ use crate::query::mentions::Mentions;
 use crate::session::SessionView;
 use crate::statement::ddl::alter::constraint::{add_key, add_rules, remove_keys};
 use crate::statement::ddl::alter::identity::{add_numbered, drop_sequences_of};
+use crate::statement::ddl::policy::dependencies::using_column;
 use crate::statement::ddl::rules::{RuleDrafts, generation_of};
 use crate::statement::ddl::sequence::column::{identity_option, serial_type};
 use crate::statement::ddl::table::without_duplicates;
@@ -26,6 +27,7 @@ use crate::statement::ddl::table::{COLUMNS_MAX, column_collations, column_option
 use crate::statement::ddl::types::domain::inherited_default;
 use crate::statement::definition::stored::{mentions_of_expr, mentions_of_query, plan_default};
 use crate::statement::dml::random_defaults::over_row_number;
+use crate::statement::rights::name_of;
 use crate::types::DeclaredType;
 use catalog::rules::{Part, Rule};
 use catalog::{Catalog, Column, Item, ItemKind, KeyConstraintKind};
@@ -270,6 +272,14 @@ fn drop_column_at(
         if is_broken && !matches!(dependent.kind, ItemKind::Index(_)) {
             needed.push(reason);
         }
+    }
+    for policy in using_column(before, draft.item.id, at) {
+        let reason = format!(
+            "{} depends on {on}",
+            name_of(before, &catalog::Subject::Policy(policy))
+        );
+        draft.broken.push((policy, reason.clone()));
+        needed.push(reason);
     }
     if cascade || needed.is_empty() {
         Ok(())

@@ -466,7 +466,7 @@ fn name_at(sql: &str, place: &Range<usize>) -> String {
 }
 
 /// The text with its changes.
-fn written(sql: &str, mut changes: Changes) -> String {
+pub(crate) fn written(sql: &str, mut changes: Changes) -> String {
     changes.sort_by_key(|(place, _)| (place.start, place.end));
     changes.dedup();
     let chars: Vec<char> = sql.chars().collect();

@@ -15,12 +15,14 @@ use crate::scope::Scope;
 use crate::session::SessionView;
 use crate::statement::ddl::alter::identity::own_identity;
 use crate::statement::ddl::function::callers::{function_using_column, object_name};
+use crate::statement::ddl::policy::dependencies::using_column;
 use crate::statement::ddl::rules::generation_of;
 use crate::statement::ddl::sequence::options::Options;
 use crate::statement::ddl::sequence::text::sequence_of;
 use crate::statement::definition::declared::column_collation;
 use crate::statement::definition::stored::{independent_expr, plan_default};
 use crate::statement::query::item_kind;
+use crate::statement::rights::name_of;
 use crate::statement::{AlterSequencePlan, StatementContext};
 use crate::types::DeclaredType;
 use crate::types::cast::CastContext;
@@ -107,13 +109,21 @@ fn check_generation(
         .with_hint("Drop the generated column, and add it again."))
 }
 
-/// Views, and bodies of functions that are not strings, keep the types that they were made with.
+/// Views, policies, and bodies of functions that are not strings, keep the types that they were made
+/// with.
 fn check_type_is_free(
     session: &SessionView<'_>,
     draft: &Draft,
     column: usize,
 ) -> Result<(), SqlError> {
     let catalog = session.catalog;
+    if let Some(policy) = using_column(catalog, draft.item.id, column).first() {
+        let message = "cannot alter type of a column used in a policy definition";
+        let policy = name_of(catalog, &catalog::Subject::Policy(*policy));
+        let column = &draft.table.columns[column].name;
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_detail(format!("{policy} depends on column \"{column}\"")));
+    }
     if let Some(function) = function_using_column(catalog, draft.item.id, column) {
         let message = "cannot alter type of a column used by a function or procedure";
         let (function, column) = (

@@ -1,4 +1,4 @@
-//! The callers of functions that a change of the catalog may affect.
+//! The callers of functions, and the policies, that a change of the catalog may affect.
 //!
 //! Finding the [bindings](super::callers) of a caller means planning it, so DDL must not do that
 //! for all callers. A text can reach a relation or a function only by its name, and only within its
@@ -76,7 +76,7 @@ impl Affected {
     }
 
     /// Whether a text of an object in this schema is affected.
-    pub(super) fn has_text(
+    pub(crate) fn has_text(
         &self,
         catalog: &Catalog,
         object: GlobalId,
@@ -110,7 +110,8 @@ impl Affected {
     }
 
     fn follow(&mut self, catalog: &Catalog, mut waiting: Vec<GlobalId>) {
-        while !waiting.is_empty() && !catalog.functions.is_empty() {
+        let has_texts = !catalog.functions.is_empty() || !catalog.security.is_empty();
+        while has_texts && !waiting.is_empty() {
             let mut has_new_function = false;
             while let Some(id) = waiting.pop() {
                 if !self.objects.insert(id) {

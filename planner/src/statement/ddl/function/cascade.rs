@@ -56,6 +56,14 @@ impl Cascade {
         }
     }
 
+    /// The functions among them.
+    pub fn functions(&self) -> impl Iterator<Item = GlobalId> {
+        self.0
+            .keys()
+            .filter(|caller| matches!(caller, Caller::Function(_)))
+            .map(|caller| caller.object())
+    }
+
     /// Adds the lines of the error without CASCADE, and of the notice with it.
     pub fn describe(
         &self,

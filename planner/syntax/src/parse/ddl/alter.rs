@@ -8,6 +8,7 @@ use crate::ast::{
 use crate::parse;
 use crate::parse::access::grant::default_privileges;
 use crate::parse::access::login::allow_connections;
+use crate::parse::access::policy::{alter_policy, row_security_action};
 use crate::parse::access::role::{alter_role, session_setting};
 use crate::parse::admin::alter_node;
 use crate::parse::connector::external::alter_external;
@@ -33,6 +34,9 @@ pub(crate) fn alter(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     parser.expect("ALTER")?;
     if function_keyword(parser) {
         return alter_function(parser);
+    }
+    if parser.accept(&["POLICY"]) {
+        return alter_policy(parser);
     }
     if parser.accept(&["NODE"]) {
         return alter_node(parser);
@@ -209,6 +213,14 @@ fn alter_change(parser: &mut StatementParser<'_>, kind: ObjectKind) -> Parse<Opt
         }
         return Ok(Some(Change::Actions(actions)));
     }
+    if kind == ObjectKind::MaterializedView
+        && let Some(action) = row_security_action(parser)
+    {
+        return Ok(Some(Change::Actions(vec![action])));
+    }
+    if kind == ObjectKind::View && peek_parameters(parser) {
+        return Ok(Some(Change::Actions(vec![alter_action(parser)?])));
+    }
     if has_owner && parser.accept(&["OWNER", "TO"]) {
         return Ok(Some(Change::Actions(vec![AlterAction::Owner(
             parser.ident()?,
@@ -242,10 +254,11 @@ fn alter_action(parser: &mut StatementParser<'_>) -> Parse<AlterAction> {
         &["CLUSTER", "ON"],
         &["REPLICA", "IDENTITY"],
     ];
-    let resets = parser.peek_words(&["RESET"]);
-    if (resets || parser.peek_words(&["SET"]))
-        && parser.sqlparser.peek_nth_token_ref(1).token == Token::LParen
-    {
+    if let Some(action) = row_security_action(parser) {
+        return Ok(action);
+    }
+    if peek_parameters(parser) {
+        let resets = parser.peek_words(&["RESET"]);
         parser.sqlparser.advance_token();
         let options = parenthesized_options(parser)?;
         return Ok(AlterAction::Parameters { options, resets });
@@ -270,7 +283,7 @@ fn alter_action(parser: &mut StatementParser<'_>) -> Parse<AlterAction> {
         return Ok(AlterAction::Storage);
     }
     const UNSUPPORTED: &[&str] = &[
-        "ENABLE", "DISABLE", "FORCE", "NO", "INHERIT", "OF", "NOT", "ATTACH", "DETACH",
+        "ENABLE", "DISABLE", "NO", "INHERIT", "OF", "NOT", "ATTACH", "DETACH",
     ];
     match parser.word(0) {
         Some(word) if UNSUPPORTED.contains(&word.as_str()) => {
@@ -282,6 +295,12 @@ fn alter_action(parser: &mut StatementParser<'_>) -> Parse<AlterAction> {
         }
         Some(_) | None => Err(parser.unexpected()),
     }
+}
+
+/// Whether `SET (` or `RESET (` follows.
+fn peek_parameters(parser: &StatementParser<'_>) -> bool {
+    (parser.peek_words(&["SET"]) || parser.peek_words(&["RESET"]))
+        && parser.sqlparser.peek_nth_token_ref(1).token == Token::LParen
 }
 
 fn add(parser: &mut StatementParser<'_>) -> Parse<AlterAction> {

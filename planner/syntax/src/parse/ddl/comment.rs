@@ -25,6 +25,13 @@ pub(crate) fn comment(parser: &mut StatementParser<'_>) -> Parse<Statement> {
                 table: parser.object_name()?,
             }
         }
+    } else if parser.accept(&["POLICY"]) {
+        let name = parser.ident()?;
+        parser.expect("ON")?;
+        CommentOn::Policy {
+            name,
+            relation: parser.object_name()?,
+        }
     } else if function_keyword(parser) {
         CommentOn::Function(function_name(parser)?)
     } else if parser.accept(&["TYPE"]) {

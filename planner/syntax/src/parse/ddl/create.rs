@@ -1,12 +1,11 @@
 //! CREATE.
 
-use crate::ast::{
-    CreateCluster, CreateIndex, CreateSchema, CreateView, NoOp, Statement, WithOption, sql,
-};
+use crate::ast::{CreateCluster, CreateIndex, CreateSchema, CreateView, NoOp, Statement, sql};
 use crate::extension::is_built_in;
 use crate::name::quote;
 use crate::parse;
 use crate::parse::access::login::{create_access_token, create_login_rule};
+use crate::parse::access::policy::create_policy;
 use crate::parse::access::role::create_role;
 use crate::parse::admin::create_join_token;
 use crate::parse::connector::external::{create_connection, create_secret};
@@ -95,7 +94,8 @@ pub(super) fn create(parser: &mut StatementParser<'_>) -> Parse<Statement> {
         }
         "EXTENSION" => create_extension(parser),
         "FUNCTION" => create_function(parser),
-        "PROCEDURE" | "TRIGGER" | "AGGREGATE" | "OPERATOR" | "RULE" | "POLICY" | "PUBLICATION"
+        "POLICY" => create_policy(parser),
+        "PROCEDURE" | "TRIGGER" | "AGGREGATE" | "OPERATOR" | "RULE" | "PUBLICATION"
         | "SUBSCRIPTION" | "STATISTICS" | "COLLATION" | "CAST" | "CONVERSION" | "LANGUAGE"
         | "TABLESPACE" | "SERVER" | "FOREIGN" | "EVENT" | "TEXT" | "ACCESS" => {
             Ok(parse::unsupported(parser, &format!("CREATE {kind}")))
@@ -205,13 +205,11 @@ fn create_view(
     } else {
         None
     };
-    if parser.accept(&["WITH"]) {
-        let options = parenthesized_options(parser)?;
-        if let Some(refused) = refused_option(&options, materialized)? {
-            parser.skip_rest();
-            return Ok(refused);
-        }
-    }
+    let options = if parser.accept(&["WITH"]) {
+        parenthesized_options(parser)?
+    } else {
+        vec![]
+    };
     parser.expect("AS")?;
     let first = parser.sqlparser.peek_token_ref();
     let (query_start, start) = (
@@ -264,6 +262,7 @@ fn create_view(
         temporary,
         materialized,
         cluster,
+        options,
     }))
 }
 
@@ -423,37 +422,4 @@ pub(crate) fn idents(parser: &mut StatementParser<'_>) -> Parse<Vec<Ident>> {
         idents.push(parser.ident()?);
     }
     Ok(idents)
-}
-
-/// Refuses unsupported options in a view's `WITH (...)`. Options that state the default are
-/// ignored.
-fn refused_option(options: &[WithOption], materialized: bool) -> Parse<Option<Statement>> {
-    for option in options {
-        let name = option.name.as_str();
-        if materialized && name == "assert not null" {
-            return Ok(Some(Statement::Unsupported {
-                what: "ASSERT NOT NULL".to_owned(),
-                hint: Some("Leave it out, or filter the rows with IS NOT NULL.".to_owned()),
-            }));
-        }
-        let hint = match name {
-            "security_barrier" => {
-                "Errors of a query's conditions can show values of rows that a view leaves out. Those of a materialized view cannot: it holds only its own rows."
-            }
-            "security_invoker" => "Leave the option out.",
-            "check_option" => "Add a CHECK constraint to the table, or leave the option out.",
-            _ => "",
-        };
-        if materialized || hint.is_empty() {
-            let message = format!("unrecognized parameter \"{name}\"");
-            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-        }
-        if option.as_bool() != Some(false) {
-            return Ok(Some(Statement::Unsupported {
-                what: format!("the option {name} of a view"),
-                hint: Some(hint.to_owned()),
-            }));
-        }
-    }
-    Ok(None)
 }

@@ -92,6 +92,9 @@ impl State {
                 Frame::Comments(comments) => {
                     Arc::make_mut(&mut loader.catalog.comments).extend(comments);
                 }
+                Frame::Security(relation, security) => {
+                    loader.catalog.set_security(relation, &security)
+                }
                 Frame::Retentions(some) => loader.catalog.retentions.extend(some),
                 Frame::NarrowIndexes(narrow) => loader.catalog.narrow_indexes = narrow,
                 Frame::Temporary(temporary) => loader.catalog.temporary = temporary,

@@ -1,0 +1,136 @@
+//! Switches row-level security on and off, and sets the security options of views.
+
+use super::{check_level, check_takes_policies};
+use crate::session::SessionView;
+use crate::statement::ddl::view::reaches;
+use crate::statement::rights::name_of;
+use catalog::security::RelationSecurity;
+use catalog::{Catalog, Item, ItemKind, Subject};
+use repr::{Notice, SqlError, SqlState};
+use syntax::ast::{AlterAction, WithOption};
+
+/// The settings of a relation after these actions, if they differ.
+pub(crate) fn altered_security(
+    session: &SessionView<'_>,
+    item: &Item,
+    actions: &[AlterAction],
+    notices: &mut Vec<Notice>,
+) -> Result<Option<RelationSecurity>, SqlError> {
+    let old = session.catalog.security_of(item.id);
+    let mut new = old.clone();
+    for action in actions {
+        if let AlterAction::EnableRowSecurity(is) = action {
+            check_takes_policies(item)?;
+            new.is_enabled = *is;
+        } else if let AlterAction::ForceRowSecurity(is) = action {
+            check_takes_policies(item)?;
+            new.is_forced = *is;
+        } else if let (AlterAction::Parameters { options, resets }, ItemKind::View(_)) =
+            (action, &item.kind)
+        {
+            set_options(&mut new, item, options, *resets)?;
+        }
+    }
+    if new.is_enabled && !old.is_enabled {
+        notices.extend(unprotected_copies(session, item));
+    }
+    if_changed(session.catalog, item, new)
+}
+
+/// The settings of a view or materialized view that is created or replaced, if they are others than
+/// before. A new materialized view of protected rows is protected, too.
+pub(crate) fn view_security(
+    catalog: &Catalog,
+    item: &Item,
+    options: &[WithOption],
+) -> Result<Option<RelationSecurity>, SqlError> {
+    let mut new = RelationSecurity::default();
+    let is_replaced = item.plan().is_some() && catalog.item(item.id).is_some();
+    if is_replaced {
+        new = catalog.security_of(item.id).clone();
+    } else if item.plan().is_some() {
+        let inputs = catalog.with_inputs(item.depends_on.clone());
+        new.is_enabled = inputs
+            .iter()
+            .any(|input| catalog.security_of(input.id).is_enabled);
+    }
+    set_options(&mut new, item, options, false)?;
+    match if_changed(catalog, item, new)? {
+        Some(_) if is_replaced => Err(SqlError::unsupported(
+            "changing row_security with OR REPLACE",
+            "Use ALTER MATERIALIZED VIEW ... ENABLE or DISABLE ROW LEVEL SECURITY.",
+        )),
+        changed => Ok(changed),
+    }
+}
+
+fn if_changed(
+    catalog: &Catalog,
+    item: &Item,
+    new: RelationSecurity,
+) -> Result<Option<RelationSecurity>, SqlError> {
+    if new == *catalog.security_of(item.id) {
+        return Ok(None);
+    }
+    check_level(catalog).map(|()| Some(new))
+}
+
+fn set_options(
+    security: &mut RelationSecurity,
+    view: &Item,
+    options: &[WithOption],
+    resets: bool,
+) -> Result<(), SqlError> {
+    let invalid = |message: String| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
+    let is_materialized = view.plan().is_some();
+    for option in options {
+        let (name, value) = (
+            option.name.as_str(),
+            if resets {
+                Some(false)
+            } else {
+                option.as_bool()
+            },
+        );
+        let flag = match (name, is_materialized) {
+            ("security_barrier", false) => &mut security.is_barrier,
+            ("security_invoker", false) => &mut security.is_invoker,
+            ("row_security", true) => &mut security.is_enabled,
+            ("check_option", false) if value == Some(false) => continue,
+            ("check_option", false) => {
+                return Err(SqlError::unsupported(
+                    "the option check_option of a view",
+                    "Add a CHECK constraint to the table, or leave the option out.",
+                ));
+            }
+            ("assert not null", true) => {
+                return Err(SqlError::unsupported(
+                    "ASSERT NOT NULL",
+                    "Leave it out, or filter the rows with IS NOT NULL.",
+                ));
+            }
+            (_, _) => return Err(invalid(format!("unrecognized parameter \"{name}\""))),
+        };
+        *flag =
+            value.ok_or_else(|| invalid(format!("invalid value for boolean option \"{name}\"")))?;
+    }
+    Ok(())
+}
+
+/// A warning for each materialized view without row-level security, and for each sink, that reads the
+/// relation.
+fn unprotected_copies(session: &SessionView<'_>, relation: &Item) -> Vec<Notice> {
+    let catalog = session.catalog;
+    let copies = catalog.items.values().filter(|item| {
+        matches!(item.kind, ItemKind::MaterializedView(_) | ItemKind::Sink(_))
+            && !catalog.security_of(item.id).is_enabled
+            && reaches(session, &item.depends_on, relation.id)
+    });
+    let warning = |name| {
+        let message = format!("{name} reads \"{}\" without its policies", relation.name);
+        Notice::warning(SqlState::WARNING, message)
+    };
+    copies
+        .map(|item| warning(name_of(catalog, &Subject::Item(item.id))))
+        .collect()
+}
