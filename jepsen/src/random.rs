@@ -30,6 +30,7 @@ mod recursion;
 mod standard;
 mod subquery;
 mod subscriber;
+mod watchers;
 mod window;
 mod world;
 
@@ -47,6 +48,7 @@ use dice::Dice;
 use query::Query;
 use read::IndexedRelation;
 use subscriber::Subscriber;
+use watchers::Watchers;
 use world::{Table, World};
 
 /// Queries that share one set of tables and its changes.
@@ -73,6 +75,10 @@ pub struct Options {
     reference: Option<String>,
     #[arg(long, default_value_t = 500)]
     queries: usize,
+    /// So many queries of each set of tables, and as many reads for indexes, have subscribers that stay
+    /// connected. Needs --binary.
+    #[arg(long, default_value_t = 0, requires = "binary")]
+    watched: usize,
     /// Changes per set of tables.
     #[arg(long, default_value_t = 8)]
     changes: usize,
@@ -123,6 +129,10 @@ pub async fn run(options: &Options) -> Result<()> {
         reference,
         plain: options.plain,
         tally: Tally::default(),
+        watchers: match server.as_ref().filter(|_| options.watched > 0) {
+            Some(server) => Some(Watchers::new(server, seed).await?),
+            None => None,
+        },
     };
     let started = Instant::now();
     let mut dice = Dice::new(seed);
@@ -138,6 +148,10 @@ pub async fn run(options: &Options) -> Result<()> {
     }
     if let Some(server) = &server {
         options.parts.observe(server);
+        sides
+            .watchers
+            .iter()
+            .try_for_each(|watchers| watchers.report(server))?;
     }
     options.parts.check()?;
     sides.tally.report(started.elapsed().as_secs_f64(), seed)
@@ -241,6 +255,7 @@ struct Sides {
     reference: Option<Sql>,
     plain: bool,
     tally: Tally,
+    watchers: Option<Watchers>,
 }
 
 /// One history, which can be replayed to show a difference.
@@ -363,6 +378,18 @@ async fn one_world(sides: &mut Sides, options: &Options, dice: &mut Dice) -> Res
         .chain(["select *, shifted(a) from t0"])
         .filter(|_| !sides.plain);
     let mut subscribers = Vec::from_iter(watched.map(Subscriber::new));
+    if let Some(watchers) = &mut sides.watchers {
+        let reads =
+            Vec::from_iter((0..options.watched).map(|_| read::random(&indexed, watchers.dice())));
+        let safe = reads
+            .iter()
+            .chain(&queries)
+            .filter(|query| !query.risky)
+            .take(2 * options.watched);
+        watchers
+            .watch(safe.map(|query| query.sql.clone()).collect())
+            .await?;
+    }
     for change in 0..=options.changes {
         if change > 0 {
             let text = world.change(dice);
@@ -372,8 +399,14 @@ async fn one_world(sides: &mut Sides, options: &Options, dice: &mut Dice) -> Res
             past = past.filter(|_| {
                 !text.starts_with("create or replace") && !text.starts_with("create unique")
             });
-            history.changes.push(text);
+            history.changes.push(text.clone());
             sides.tally.changes += 1;
+            if let Some(watchers) = &mut sides.watchers {
+                watchers
+                    .check(&text)
+                    .await
+                    .with_context(|| script(&history, &queries[0]))?;
+            }
         }
         let reads = Vec::from_iter((0..options.reads).map(|_| read::random(&indexed, dice)));
         sides.tally.reads += reads.len();

@@ -10,6 +10,7 @@ mod admin;
 mod control;
 mod copy;
 mod ddl;
+mod envelope;
 mod query;
 mod resume;
 mod write;
@@ -18,8 +19,9 @@ pub use admin::*;
 pub use control::*;
 pub use copy::*;
 pub use ddl::*;
+pub use envelope::Envelope;
 pub use query::*;
-pub use resume::ResumeToken;
+pub use resume::{Fingerprint, ResumeToken};
 pub use write::*;
 
 use repr::{GlobalId, Notice, RelationDesc, SqlType};

@@ -1,6 +1,7 @@
 //! Logins, privileges, keys and secrets.
 
 mod authentication;
+mod jwt;
 pub mod keys;
 mod login;
 pub mod rights;

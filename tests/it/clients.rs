@@ -6,6 +6,7 @@ mod dumps;
 pub mod events;
 mod habits;
 mod introspection;
+pub mod live;
 pub mod ports;
 pub mod proxies;
 mod terraform;

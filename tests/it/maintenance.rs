@@ -3,6 +3,7 @@
 mod history;
 mod on_disk;
 mod replacements;
+mod shared_subscriptions;
 mod subscribe;
 mod temporal_filters;
 mod view_errors;

@@ -203,6 +203,50 @@ fn planted_bugs_of_checkpoints_are_caught() {
     ]);
 }
 
+#[ignore = "a bug on purpose, for the whole process: see the crate `fault_injection`"]
+#[test]
+fn planted_bugs_of_live_results_are_caught() {
+    let ranges = "maintenance::shared_subscriptions::only_a_change_within_the_ranges_of_a_subscriber_makes_it_run";
+    assert_noticed(&[
+        ("h120", ranges),
+        ("h120n", ranges),
+        ("h121d", ranges),
+        ("h122", ranges),
+        (
+            "h121",
+            "maintenance::shared_subscriptions::a_late_subscriber_gets_each_timestamp_of_the_retained_changes",
+        ),
+        (
+            "h123",
+            "clients::live::all_results_of_a_socket_are_of_one_timestamp",
+        ),
+        (
+            "h124",
+            "clients::live::a_client_sees_its_writes_through_other_nodes_and_resumes_on_them",
+        ),
+        (
+            "h125",
+            "clients::live::subscribers_share_runs_only_if_their_parameters_are_equal",
+        ),
+        (
+            "h125",
+            "access::jwt::a_socket_renews_its_token_and_ends_with_it",
+        ),
+        (
+            "h126",
+            "maintenance::shared_subscriptions::queued_changes_do_not_leave_after_a_revoke",
+        ),
+        (
+            "h127",
+            "access::jwt::keys_of_an_issuer_are_discovered_rotated_and_outlast_an_outage",
+        ),
+        (
+            "h127s",
+            "access::jwt::a_session_cannot_change_its_identity_or_reach_the_others",
+        ),
+    ]);
+}
+
 /// Each pair is a bug and the test that must fail with it.
 fn assert_noticed(bugs: &[(&str, &str)]) {
     let passes = |test: &str, bug: Option<&str>| {

@@ -48,6 +48,10 @@ pub struct StartArgs {
     /// rebinding). Without this option all names are accepted on addresses other than loopback.
     #[arg(long, env = "CLUSTERD_HTTP_HOSTS", value_delimiter = ',')]
     pub http_hosts: Option<Vec<String>>,
+    /// Origins whose web pages may use POST /sql, GET /subscribe and GET /live with a token, such as
+    /// `https://app.example.com`, separated by commas.
+    #[arg(long, env = "CLUSTERD_HTTP_ORIGINS", value_delimiter = ',')]
+    pub http_origins: Option<Vec<String>>,
     /// UDP address for connections from other nodes. They must show a certificate of the
     /// environment, so it may be public.
     #[arg(long, env = "CLUSTERD_MESH_ADDR", value_parser = listen_addr)]
@@ -250,6 +254,8 @@ pub struct Config {
     pub http_addr: SocketAddr,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub http_hosts: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub http_origins: Vec<String>,
     pub mesh_addr: SocketAddr,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advertise_addr: Option<String>,
@@ -367,6 +373,7 @@ impl StartArgs {
                 .or(file.http_addr)
                 .unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 6876))),
             http_hosts: self.http_hosts.or(file.http_hosts).unwrap_or_default(),
+            http_origins: self.http_origins.or(file.http_origins).unwrap_or_default(),
             mesh_addr: self
                 .mesh_addr
                 .or(file.mesh_addr)
@@ -632,6 +639,13 @@ impl Config {
             (1..=WORKERS_MAX).contains(&self.workers),
             "--workers must be between 1 and {WORKERS_MAX}"
         );
+        for origin in &self.http_origins {
+            let host = origin.split_once("://").map_or("", |(_, host)| host);
+            ensure!(
+                !host.is_empty() && !host.contains(['/', '*', ' ']),
+                "--http-origins {origin}: an origin is a scheme, a host and perhaps a port, without a path or wildcards"
+            );
+        }
         let limit = self.memory_limit_bytes();
         self.view_bytes()?;
         let [cache, tail, _] = self.storage_bytes()?;

@@ -50,6 +50,7 @@ pub mod batch;
 mod error;
 mod failure;
 mod hidden;
+pub mod http;
 mod lag;
 #[cfg(feature = "model")]
 pub mod model;

@@ -41,6 +41,12 @@ pub struct UpstreamContext<'a> {
 }
 
 impl UpstreamContext<'_> {
+    pub fn guard(&self) -> AddressFilter {
+        AddressFilter {
+            own: own_addresses(*self),
+        }
+    }
+
     /// The value of a secret.
     pub fn secret(&self, id: GlobalId) -> Result<Vec<u8>> {
         let keys = self
@@ -135,9 +141,7 @@ impl<'a> Options<'a> {
     }
 
     pub fn guard(&self) -> AddressFilter {
-        AddressFilter {
-            own: own_addresses(self.outside),
-        }
+        self.outside.guard()
     }
 
     /// Logs in to the other system, and does nothing there.

@@ -3,8 +3,8 @@
 use crate::client::Client;
 use crate::editor::{self, Script};
 use crate::job::Job;
-use crate::live;
-use crate::protocol::{Reply, Request, RequestId, violation};
+use crate::protocol::{Reply, Request, RequestId};
+use crate::subscribe;
 use crate::watch::{self, Watches};
 use repr::error::Result;
 use repr::{SqlError, SqlState};
@@ -13,23 +13,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
+use web::websocket::violation;
 
 const WATCHES_MAX: usize = 32;
 /// Subscriptions and single statements, each of which holds a session.
 const STATEMENTS_MAX: usize = 4;
 
-/// Work that runs once for all sockets of this node that ask for it.
-#[derive(Clone, Default)]
-pub struct SharedWork {
-    watches: Arc<Watches>,
-    feeds: Arc<live::Feeds>,
-}
-
 /// All that runs for one socket.
 pub struct Jobs {
     client: Arc<Client>,
     outbox: mpsc::Sender<String>,
-    shared: SharedWork,
+    shared: Arc<Watches>,
     watches: BTreeMap<RequestId, Job>,
     statements: BTreeMap<RequestId, Job>,
     pub editor: Job,
@@ -42,7 +36,7 @@ impl Jobs {
         client: Arc<Client>,
         session: Session,
         outbox: mpsc::Sender<String>,
-        shared: SharedWork,
+        shared: Arc<Watches>,
     ) -> (Jobs, oneshot::Receiver<Result<()>>) {
         let ((scripts, queued), (end, ended)) = (mpsc::channel(1), oneshot::channel());
         let editor = Job::spawn(&client, &outbox, |job| async move {
@@ -89,10 +83,8 @@ impl Jobs {
             } => {
                 let elsewhere = database.map(|name| Arc::new(client.in_database(name)));
                 let client = elsewhere.as_ref().unwrap_or(client);
-                let (shared, interval) = (
-                    Arc::clone(&self.shared.watches),
-                    Duration::from_millis(every_ms),
-                );
+                let (shared, interval) =
+                    (Arc::clone(&self.shared), Duration::from_millis(every_ms));
                 self.watches.insert(
                     id,
                     Job::spawn(client, outbox, |job| {
@@ -100,15 +92,10 @@ impl Jobs {
                     }),
                 );
             }
-            Request::Subscribe { id, sql, shared } => {
-                let feeds = if shared {
-                    Arc::clone(&self.shared.feeds)
-                } else {
-                    Arc::default()
-                };
+            Request::Subscribe { id, sql } => {
                 self.statements.insert(
                     id,
-                    Job::spawn(client, outbox, |job| live::subscribe(job, feeds, id, sql)),
+                    Job::spawn(client, outbox, |job| subscribe::statement(job, id, sql)),
                 );
             }
             Request::Query { id, query } => {

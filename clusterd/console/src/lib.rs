@@ -1,7 +1,7 @@
 //! The console: a page that every node serves from the binary, and its connection to the node.
 //!
 //! The page (`ui/`, bundled in `dist/`) signs in (`auth`) and opens one WebSocket (`socket`). Over
-//! that it runs the editor's statements (`editor`), subscribes (`live`), and has queries repeated
+//! that it runs the editor's statements (`editor`), subscribes (`subscribe`), and has queries repeated
 //! (`watch`). `protocol` lists the messages.
 //!
 //! What this is not: it knows no facts about the environment. The page gets them all by SQL, in
@@ -14,20 +14,20 @@ mod client;
 mod dispatch;
 mod editor;
 mod job;
-mod live;
 mod protocol;
 mod results;
 mod socket;
+mod subscribe;
 mod watch;
-mod weak_map;
 
 use axum::extract::{Request, State};
-use axum::http::header::{CACHE_CONTROL, HOST, ORIGIN, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
+use axum::http::header::{CACHE_CONTROL, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
+use std::sync::Arc;
 use web::RouteState;
 
 pub fn router(site: RouteState) -> Router {
@@ -35,11 +35,12 @@ pub fn router(site: RouteState) -> Router {
         .route("/console/login", post(auth::login))
         .route("/console/logout", post(auth::logout))
         .route("/console/socket", get(socket::upgrade))
+        .route("/console/live", get(subscribe::live))
         .route_layer(from_fn(check_origin))
         .route("/", get(assets::page))
         .route("/console/{name}", get(assets::file))
         .route_layer(from_fn_with_state(site.clone(), protect))
-        .route_layer(Extension(dispatch::SharedWork::default()))
+        .route_layer(Extension(Arc::<watch::Watches>::default()))
         .with_state(site)
 }
 
@@ -64,21 +65,10 @@ async fn protect(State(site): State<RouteState>, request: Request, next: Next) -
 
 /// SameSite is not enough: a browser also sends the cookie for pages on other ports and subdomains.
 async fn check_origin(request: Request, next: Next) -> Response {
-    if is_same_origin(&request) {
+    if web::is_same_origin(&request) {
         return next.run(request).await;
     }
     let reason =
         "the Origin header does not match the Host header; a proxy must pass both unchanged\n";
     (StatusCode::FORBIDDEN, reason).into_response()
-}
-
-fn is_same_origin(request: &Request) -> bool {
-    let header = |name| request.headers().get(name)?.to_str().ok();
-    let origin = header(ORIGIN).and_then(|origin| origin.split_once("://"));
-    let (Some((scheme, authority)), Some(host)) = (origin, header(HOST)) else {
-        return false;
-    };
-    // A proxy may have ended the page's TLS.
-    let fits = scheme == "https" || scheme == "http" && !web::anonymous_start(request).encrypted;
-    fits && authority.eq_ignore_ascii_case(host)
 }

@@ -2,7 +2,7 @@
 
 use crate::results::{StatementResult, shorten};
 use bytes::Bytes;
-use repr::{SqlError, SqlState};
+use repr::SqlError;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use web::feed::{Change, ColumnOrder};
@@ -26,14 +26,8 @@ pub enum Request {
         /// By default that of the socket.
         database: Option<String>,
     },
-    /// Answered by `Start`, then `Changes` and `Progress`, until `End` or `Error`. After another
-    /// `Start`, all rows come again.
-    Subscribe {
-        id: RequestId,
-        sql: String,
-        /// The start time does not matter, so another page's subscription can be shared.
-        shared: bool,
-    },
+    /// Answered by `Start`, then `Changes` and `Progress`, until `End` or `Error`.
+    Subscribe { id: RequestId, sql: String },
     /// Runs one statement in a session of its own. Answered by `Result` or `Error`.
     Query {
         id: RequestId,
@@ -90,7 +84,7 @@ pub enum Reply {
         order: Vec<ColumnOrder>,
     },
     Changes {
-        changes: Vec<KeyedChange>,
+        changes: Vec<Change>,
     },
     Progress {
         timestamp: String,
@@ -108,15 +102,6 @@ pub enum Reply {
     Done {
         transaction: &'static str,
     },
-}
-
-#[derive(Serialize)]
-pub struct KeyedChange {
-    #[serde(flatten)]
-    pub change: Change,
-    /// Tells rows apart whose values were shortened.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub key: Option<String>,
 }
 
 impl Reply {
@@ -144,12 +129,4 @@ impl Reply {
 /// Adds the id to an encoded reply, which many sockets may share.
 pub fn with_id(reply: &str, id: RequestId) -> String {
     format!("{{\"id\":{id},{}", &reply[1..])
-}
-
-/// For a message that the page does not send.
-pub fn violation(reason: impl std::fmt::Display) -> SqlError {
-    SqlError::fatal(
-        SqlState::PROTOCOL_VIOLATION,
-        format!("invalid message: {reason}"),
-    )
 }

@@ -2,16 +2,14 @@
 
 use crate::auth;
 use crate::client::Client;
-use crate::dispatch::{Jobs, SharedWork};
-use crate::protocol::{Reply, violation};
+use crate::dispatch::Jobs;
+use crate::protocol::Reply;
+use crate::watch::Watches;
 use axum::Extension;
 use axum::extract::{self, State};
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use futures::{SinkExt, StreamExt};
 use host::within;
-use hyper::upgrade::Upgraded;
-use hyper_util::rt::TokioIo;
 use repr::SqlError;
 use repr::error::Result;
 use serde::Deserialize;
@@ -20,19 +18,14 @@ use session::adapter::SessionStart;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
-use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body;
-use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
+use web::websocket::{self, WebSocket, violation};
 use web::{Ready, RouteState};
 
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(2);
 /// A client that reads nothing for so long, or does not answer a ping, loses its sessions and locks.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
-const CLOSE_WITHIN: Duration = Duration::from_secs(1);
-
-type Stream = WebSocketStream<TokioIo<Upgraded>>;
 
 #[derive(Deserialize)]
 pub struct SocketParams {
@@ -43,58 +36,43 @@ pub struct SocketParams {
 pub async fn upgrade(
     Ready(adapter): Ready,
     State(site): State<RouteState>,
-    Extension(shared): Extension<SharedWork>,
+    Extension(shared): Extension<Arc<Watches>>,
     extract::Query(SocketParams { database }): extract::Query<SocketParams>,
-    mut request: extract::Request,
+    request: extract::Request,
 ) -> Response {
-    let response = match create_response_with_body(&request, axum::body::Body::empty) {
-        Ok(response) => response,
-        Err(error) => return (StatusCode::BAD_REQUEST, format!("{error}\n")).into_response(),
-    };
     let permit = site.stream_permit(&request);
     let ticket = auth::ticket(&adapter, request.headers());
     let start = SessionStart {
         database,
         ..web::anonymous_start(&request)
     };
-    let upgraded = hyper::upgrade::on(&mut request);
-    let spawner = Arc::clone(&adapter.host.spawn);
-    let task = async move {
-        let Ok(io) = upgraded.await else {
-            return;
-        };
-        let limit = Some(REQUEST_BYTES_MAX);
-        let config = WebSocketConfig::default()
-            .read_buffer_size(4096)
-            .max_message_size(limit)
-            .max_frame_size(limit);
-        let mut stream =
-            Stream::from_raw_socket(TokioIo::new(io), Role::Server, Some(config)).await;
-        let served = async {
-            let _permit = permit?;
-            let (client, session) = Client::admit(Arc::clone(&adapter), ticket?, start).await?;
-            serve(&mut stream, Arc::new(client), session, shared).await
-        };
-        let served = served.await;
-        let goodbye = async {
-            if let Err(error) = served {
-                stream.feed(Reply::closed(&error).encode().into()).await?;
-            }
-            SinkExt::close(&mut stream).await
-        };
-        // The client may have left.
-        let _ = within(&*adapter.host.clock, CLOSE_WITHIN, goodbye).await;
-    };
-    drop(spawner.spawn("console-socket", Box::pin(task)));
-    response
+    let host = adapter.host.clone();
+    websocket::accept(
+        &host,
+        "console-socket",
+        request,
+        REQUEST_BYTES_MAX,
+        async move |mut stream| {
+            let served = async {
+                let _permit = permit?;
+                let (client, session) = Client::admit(Arc::clone(&adapter), ticket?, start).await?;
+                serve(&mut stream, Arc::new(client), session, shared).await
+            };
+            let last = served
+                .await
+                .err()
+                .map(|error| Reply::closed(&error).encode());
+            websocket::close(&adapter.host, &mut stream, last).await;
+        },
+    )
 }
 
 /// `Ok`: the client has left.
 async fn serve(
-    stream: &mut Stream,
+    stream: &mut WebSocket,
     client: Arc<Client>,
     session: Session,
-    shared: SharedWork,
+    shared: Arc<Watches>,
 ) -> Result<()> {
     let clock = &*client.adapter.host.clock;
     let mut stopping = client.adapter.stopping.clone();

@@ -7,12 +7,12 @@
 use crate::job::JobContext;
 use crate::protocol::{Query, Reply, RequestId, with_id};
 use crate::results::{ResultReader, StatementResult};
-use crate::weak_map::WeakMap;
 use frontend::script::run_repeated;
 use repr::RoleId;
 use repr::error::Result;
 use session::login::Login;
 use session::statement::prepared::Prepared;
+use session::weak_map::WeakMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;

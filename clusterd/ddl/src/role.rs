@@ -72,7 +72,7 @@ pub(super) fn role_ops(
     match &plan.login {
         Some(LoginChange::Rule(number, rule)) => ops.push(CatalogOp::SetLoginRule {
             number: *number,
-            rule: *rule,
+            rule: rule.clone(),
         }),
         Some(LoginChange::DropToken(hash)) => ops.push(CatalogOp::SetAccessToken {
             hash: *hash,

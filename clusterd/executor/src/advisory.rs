@@ -23,6 +23,10 @@ pub(crate) async fn advisory_lock(
     attempt: &mut Attempt<'_>,
     call: LockCall,
 ) -> Result<Option<i64>, Failure> {
+    attempt
+        .context
+        .settings
+        .check_no_jwt("use advisory locks")?;
     let whole = SequenceCall::Lock(call);
     if let Some(answer) = attempt.durable_locks_mut().answered(&whole) {
         return Ok(answer);

@@ -33,6 +33,10 @@ pub(crate) fn own_database(attempt: &Attempt<'_>) -> Result<DatabaseId> {
 
 /// Sends a notification when the transaction commits.
 pub fn notify(attempt: &mut Attempt<'_>, channel: String, payload: String) -> Result<()> {
+    attempt
+        .context
+        .settings
+        .check_no_jwt("send notifications")?;
     let refused = |message| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     if channel.is_empty() {
         return refused("channel name cannot be empty");
@@ -54,6 +58,12 @@ pub fn notify(attempt: &mut Attempt<'_>, channel: String, payload: String) -> Re
 
 /// LISTEN and UNLISTEN. In a block they take effect when it commits.
 pub async fn listen(attempt: &mut Attempt<'_>, change: Listening) -> Result<Output> {
+    if let Listening::To(_) = change {
+        attempt
+            .context
+            .settings
+            .check_no_jwt("listen for notifications")?;
+    }
     let tag = match change {
         Listening::To(_) => "LISTEN",
         Listening::NoMore(_) => "UNLISTEN",

@@ -13,6 +13,7 @@ pub mod past;
 pub mod paths;
 mod plan_read;
 mod read_set;
+pub(crate) mod recorded;
 mod relations;
 mod run;
 mod spill;

@@ -1,35 +1,59 @@
 //! SUBSCRIBE: plans the subscription and starts it.
+//!
+//! The query becomes a `definition`, which needs no session, and a `shared_plan`. A `follower` computes
+//! its changes from the streams of the node. For SUBSCRIBE, a `driver` runs that follower, or a dataflow
+//! in its place. A socket runs the followers of its [`live`] queries itself.
 
-pub mod query;
+mod definition;
+mod driver;
+mod envelope;
+mod follower;
+pub mod live;
+mod query;
 mod resume;
+mod shared_plan;
 mod stages;
-pub mod start;
+mod subscriber;
 
+use crate::dataflows::CatalogNames;
 use crate::prepare;
 use crate::prepare::authorize::check_usage;
 use crate::query::past::{check_not_replaced, indexes_to_skip};
-use crate::query::{as_of_time, chosen_view};
+use crate::query::{as_of_time, chosen_view, evaluate_time};
 use catalog::Item;
-use controller::desired::name_imports;
-use optimizer::optimize::{ExportSpec, bind_dataflow_settings, bind_mir};
+use definition::{Definition, Interval};
+use driver::{Beginning, Bridge, DriverConfig};
+use follower::STREAM_AGE_MAX_US;
+use optimizer::optimize::bind_mir;
+use plan::Mir;
+use plan::explain::Names;
 use planner::plans::SubscribePlan;
-use query::{Query, is_constant};
+use query::Query;
 use repr::error::Result;
-use repr::{GlobalId, Notice, RowPacker, SqlError, SqlState};
-use session::Attempt;
+use repr::{GlobalId, Notice, SqlError, SqlState};
 use session::adapter::read_point::ReadPoint;
-use session::rights;
+use session::adapter::subscriptions::Digest;
 use session::statement::params::Params;
-use session::statement::subscription::changes::Changes;
-use session::statement::subscription::dependencies::{SubscriptionDependencies, is_plain};
-use session::statement::subscription::switch::{Stage, set_snapshot};
-use session::statement::subscription::{Batch, Shape, Subscription};
+use session::statement::subscription::Subscription;
 use session::statement::values::{StatementValues, with_values};
 use session::transaction::failure::Failure;
+use session::{Attempt, rights};
+use shared_plan::SharedPlan;
 use stages::{KeptQuery, Stages, named_view};
-use start::StoredRows;
-use std::collections::VecDeque;
+use std::fmt::Write;
 use std::sync::Arc;
+
+pub use follower::Interruption;
+pub use subscriber::Subscriber;
+
+/// The forms of a query that a subscription may need, with the values of its statement.
+struct BoundQuery {
+    definition: Definition,
+    shared: Option<SharedPlan>,
+    kept: Result<KeptQuery>,
+    /// Set if it is resumable.
+    identity: Option<Digest>,
+}
 
 /// Starts a SUBSCRIBE.
 pub async fn subscribe(
@@ -45,190 +69,268 @@ pub async fn subscribe(
         )
         .into());
     }
-    let catalog = Arc::clone(point.state.catalog());
+    let (catalog, mut plan) = (point.state.catalog(), plan.clone());
     let admission = rights::admission(attempt.context, attempt.txn, plan.mir.depends_on(), point)?;
-    let (named, is_plain) = (plan.mir.depends_on(), is_plain(&plan.mir, &catalog));
-    let mut plan = plan.clone();
-    let (_, looked_up) = with_values(attempt, &catalog, |values| {
-        for mir in plan.unconstrained.iter_mut().chain([&mut plan.mir]) {
-            values.put_into(mir);
-        }
+    let (bound, looked_up) = with_values(attempt, catalog, |values| {
         let times = plan.as_of.iter_mut().map(|as_of| &mut as_of.time);
-        times.chain(&mut plan.up_to).for_each(|time| {
+        for time in times.chain(&mut plan.up_to) {
             values.put_into_scalar(time);
-        });
+        }
+        check_usage(values.view.cluster(None)?.id, values.view)?;
+        host::block_in_place(|| {
+            prepare::preparer(attempt).limited(|| bind(attempt, &plan, params, point, values))
+        })?
     });
     attempt.txn.read_catalog_if(looked_up);
-    let bind = |mir| Arc::unwrap_or_clone(bind_mir(&Arc::new(mir), params));
-    let unconstrained = plan.unconstrained.take().map(bind);
-    let fingerprint = unconstrained
-        .as_ref()
-        .filter(|_| plan.is_resumable)
-        .map(|query| {
-            let hash = |values: &StatementValues<'_>| {
-                prepare::preparer(attempt).limited(|| {
-                    resume::fingerprint(query, &plan.desc, &attempt.context.settings, values)
-                })?
-            };
-            host::block_in_place(|| with_values(attempt, &catalog, hash).0)
-        })
-        .transpose()?;
-    let as_of = match (plan.resume, &plan.as_of) {
-        (Some(token), _) => {
-            resume::check(attempt.adapter, token, fingerprint).await?;
-            token.time
-        }
-        (None, Some(as_of)) => as_of_time(attempt.context, as_of, params, point)?,
-        (None, None) => point.ts,
-    };
-    let up_to = match &plan.up_to {
-        None => None,
-        Some(expr) => {
-            let up_to = crate::query::evaluate_time(attempt.context, expr, params, point, "UP TO")?;
-            if up_to < as_of {
-                return Err(SqlError::new(
-                    SqlState::INVALID_PARAMETER_VALUE,
-                    format!(
-                        "subscription lower bound (`AS OF`) is greater than its upper bound \
-                     (`UP TO`): {as_of} > {up_to}"
-                    ),
-                )
-                .into());
-            }
-            Some(up_to)
-        }
-    };
-    let mut subscription = Subscription {
-        start: None,
-        as_of,
-        begin: as_of,
-        batch: None,
-        changes: None,
-        desc: Arc::new(plan.output_desc()),
-        order_by: plan.order_by.clone(),
-        up_to,
-        clock: Arc::clone(&attempt.adapter.host.clock),
-        ready: VecDeque::new(),
-        ready_bytes: 0,
-        ended: false,
-        failed: None,
-        shape: Shape {
-            progress: plan.progress,
-            fingerprint,
-            arity: plan.desc.types.len(),
-            packer: RowPacker::new(),
-        },
-    };
+    let BoundQuery {
+        definition,
+        shared,
+        kept,
+        identity,
+    } = bound?;
+    if let Some(token) = plan.resume {
+        resume::check(attempt.adapter, token, identity).await?;
+    }
+    let interval @ Interval { as_of, up_to, .. } = interval(attempt, &plan, params, point)?;
+    let fingerprint = identity.map(|identity| resume::fingerprint(&point.state, identity, as_of));
     if up_to == Some(as_of) {
         attempt.messages.notice(Notice::plain(format!(
             "the subscription is empty: AS OF and UP TO are the same time, {as_of}"
         )));
-        subscription.batch = Some(Batch {
-            updates: vec![].into_iter(),
-            upper: up_to,
-        });
-        return Ok(subscription);
+        return Ok(Subscription::new(
+            attempt.adapter,
+            &plan,
+            (as_of, up_to),
+            fingerprint,
+            None,
+        ));
     }
     attempt.adapter.env.wait_for_named_time(as_of).await?;
-    let cluster = attempt.context.with_view(&catalog, |view| {
-        let cluster = view.cluster(None)?.id;
-        check_usage(cluster, view).map(|()| cluster)
-    })?;
-    let later = unconstrained.map(|query| {
-        let inline = |values: &StatementValues<'_>| {
-            prepare::preparer(attempt).limited(|| KeptQuery::new(query, cluster, values))?
-        };
-        host::block_in_place(|| with_values(attempt, &catalog, inline).0)
-    });
-    let cannot_follow = || {
-        let what = "replacing a materialized view under this subscription";
-        Err(SqlError::unsupported(what, "Start the subscription again."))
-    };
-    let inputs = catalog.with_inputs(named.clone());
+    // Taken before the tables are read, so that their history is not compacted in the meantime.
+    let _lease = attempt.adapter.leases.subscribe(as_of);
     let may_be_wrong =
         |item: &Item| item.plan().is_some() && catalog.replans.may_be_wrong(item.id, catalog.level);
-    let stages = Arc::new(Stages {
+    let stages = Stages {
         adapter: Arc::clone(attempt.adapter),
-        query: later.unwrap_or_else(cannot_follow),
-        view: named_view(&plan.mir, &catalog),
-        has_outdated_plan: inputs.iter().any(|item| may_be_wrong(item)),
-        cluster,
+        query: kept,
+        view: named_view(&plan.mir, catalog),
+        has_outdated_plan: catalog
+            .with_inputs(definition.named.clone())
+            .iter()
+            .any(|item| may_be_wrong(item)),
+        cluster: definition.cluster,
         types: plan.desc.types.clone(),
-        format: attempt.context.eval.format,
+        format: definition.format,
         up_to,
-    });
-    let inputs: Vec<GlobalId> = inputs.into_iter().map(|item| item.id).collect();
+    };
+    let config = DriverConfig {
+        subscriber: Subscriber::new(attempt, None),
+        stages: Arc::new(stages),
+        admission: Arc::new(admission.into()),
+        envelope: plan.envelope.clone(),
+        execution: attempt.context.execution(),
+        interval,
+        named: definition.named.clone(),
+    };
+    let beginning = begin(attempt, &config, &definition, shared.map(Arc::new), point).await?;
+    Ok(Subscription::new(
+        attempt.adapter,
+        &plan,
+        (as_of, up_to),
+        fingerprint,
+        Some(config.spawn(beginning)),
+    ))
+}
+
+/// The lines of EXPLAIN that say how the changes of a subscription are computed.
+pub fn explain(attempt: &Attempt<'_>, plan: &SubscribePlan, point: &ReadPoint) -> Result<String> {
+    let catalog = point.state.catalog();
+    let shared = with_values(attempt, catalog, |values| {
+        bind(attempt, plan, &Params::default(), point, values)
+    })
+    .0?
+    .shared;
+    let reason = shared.as_ref().map_or(
+        Some("it reads the catalog"),
+        SharedPlan::reason_for_dataflow,
+    );
+    if let Some(reason) = reason {
+        return Ok(format!(
+            "Subscription: a dataflow of its own, because {reason}\n"
+        ));
+    }
+    let mut text = "Subscription: shared\n".to_owned();
+    for input in shared.iter().flat_map(|plan| &plan.inputs) {
+        let method = if input.delta.is_some() {
+            "delta"
+        } else {
+            "refresh, or a dataflow of its own if that reads many rows"
+        };
+        let _ = writeln!(
+            text,
+            "  changes of {}: {method}",
+            CatalogNames(catalog).object(input.id).unwrap_or_default()
+        );
+    }
+    Ok(text)
+}
+
+fn bind(
+    attempt: &Attempt<'_>,
+    plan: &SubscribePlan,
+    params: &Params,
+    point: &ReadPoint,
+    values: &StatementValues<'_>,
+) -> Result<BoundQuery> {
+    let catalog = point.state.catalog();
+    let bind = |query: &mut Mir| {
+        values.put_into(query);
+        *query = Arc::unwrap_or_clone(bind_mir(&Arc::new(query.take()), params));
+    };
+    let definition = Definition::new(plan, catalog, values, bind)?;
+    // A table that loses a constraint ends the subscription, but a materialized view is followed.
+    let reads_only_tables = catalog
+        .with_inputs(definition.named.clone())
+        .iter()
+        .all(|item| item.plan().is_none());
+    let mut lasting = plan
+        .unconstrained
+        .clone()
+        .or_else(|| reads_only_tables.then(|| plan.mir.clone()));
+    lasting.iter_mut().for_each(bind);
+    let identity = lasting
+        .as_ref()
+        .filter(|_| plan.is_resumable)
+        .map(|query| resume::identity(query, &plan.desc, &attempt.context.settings, values));
+    let cannot_follow = || {
+        SqlError::unsupported(
+            "replacing a materialized view under this subscription",
+            "Start the subscription again.",
+        )
+    };
+    Ok(BoundQuery {
+        identity: identity.transpose()?,
+        kept: lasting
+            .ok_or_else(cannot_follow)
+            .and_then(|query| KeptQuery::new(query, definition.cluster, values)),
+        shared: SharedPlan::new(
+            definition.clone(),
+            attempt.context.execution(),
+            attempt.adapter,
+            &point.state,
+        )?,
+        definition,
+    })
+}
+
+fn interval(
+    attempt: &Attempt<'_>,
+    plan: &SubscribePlan,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Interval> {
+    let as_of = match (plan.resume, &plan.as_of) {
+        (Some(token), _) => token.time,
+        (None, Some(as_of)) => as_of_time(attempt.context, as_of, params, point)?,
+        (None, None) => point.ts,
+    };
+    let up_to = plan
+        .up_to
+        .as_ref()
+        .map(|time| evaluate_time(attempt.context, time, params, point, "UP TO"))
+        .transpose()?;
+    if let Some(up_to) = up_to.filter(|up_to| *up_to < as_of) {
+        let message = format!(
+            "subscription lower bound (`AS OF`) is greater than its upper bound (`UP TO`): {as_of} > {up_to}"
+        );
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    }
+    Ok(Interval {
+        as_of,
+        with_snapshot: plan.snapshot,
+        up_to,
+    })
+}
+
+/// Chooses between the node's streams and a dataflow, and starts that dataflow.
+async fn begin(
+    attempt: &Attempt<'_>,
+    config: &DriverConfig,
+    definition: &Definition,
+    shared: Option<Arc<SharedPlan>>,
+    point: &ReadPoint,
+) -> Result<Beginning, Failure> {
+    let (catalog, latest, mut interval) = (
+        point.state.catalog(),
+        attempt.adapter.env.storage().view(),
+        config.interval,
+    );
+    let as_of = interval.as_of;
+    let inputs: Vec<GlobalId> = catalog
+        .with_inputs(definition.named.clone())
+        .into_iter()
+        .map(|item| item.id)
+        .collect();
     if as_of > point.ts {
-        let latest = attempt.adapter.env.storage().view();
         check_not_replaced(latest.catalog(), inputs.iter().copied(), point.ts)
             .map_err(|_| Failure::CatalogMoved)?;
     }
-    if let Err(replaced) = check_not_replaced(&catalog, inputs, as_of) {
-        let stage = stages.of_arrangement(&catalog, as_of, plan.snapshot)?;
-        let (stage, lease) = (
-            stage.ok_or(replaced)?,
-            attempt.adapter.leases.subscribe(as_of),
-        );
-        let changes = Changes::begin(attempt.adapter, stage, stages, lease, admission);
-        subscription.changes = Some(changes.await?);
-        return Ok(subscription);
-    }
-    let query = Query {
-        mir: bind(plan.mir),
-        export: ExportSpec::Subscribe {
-            id: attempt.adapter.transient_id(),
-            types: plan.desc.types.clone(),
-            with_snapshot: plan.snapshot,
-        },
-        cluster,
-        skipped: indexes_to_skip(point, as_of),
-        any_time: plan.as_of.is_some() || plan.resume.is_some(),
-        is_past: up_to.is_some_and(|up_to| up_to <= point.ts),
-    };
-    let (planned, looked_up) = with_values(attempt, &catalog, |values| {
-        host::block_in_place(|| {
-            prepare::preparer(attempt).limited(|| query.plan(values, &point.state))
-        })
+    let is_past = interval.up_to.is_some_and(|up_to| up_to <= point.ts);
+    let plan = shared.clone().filter(|plan| {
+        plan.reason_for_dataflow().is_none() && !is_past && !config.stages.has_outdated_plan
     });
-    attempt.txn.read_catalog_if(looked_up);
-    let planned = planned??;
-    let begin = planned.begin(as_of, point);
-    subscription.begin = begin;
-    let mut exec = planned.exec;
-    chosen_view(attempt.adapter, attempt.txn, &exec.shards, begin, point)?;
-    // Fixes the settings that affect the result: later changes in the session have no effect.
-    bind_dataflow_settings(&mut exec.dataflow, &attempt.context.eval.format);
-    // Taken before the tables are read, so that their history is not compacted in the meantime.
-    let lease = attempt.adapter.leases.subscribe(begin);
-    if plan.snapshot
-        && let Some(kept) = StoredRows::find(&exec)
-    {
-        // A time chosen with AS OF may be later than the read point, so it needs the newest
-        // state. For the read point itself its own state is used, because the newest one may
-        // have compacted it.
-        let state = match plan.as_of {
-            Some(_) => attempt.adapter.env.storage().view(),
-            None => Arc::clone(&point.state),
+    let mut start = None;
+    let stage = if let Err(replaced) = check_not_replaced(catalog, inputs, as_of) {
+        config
+            .stages
+            .of_arrangement(catalog, as_of, interval.with_snapshot)?
+            .ok_or(replaced)?
+    } else {
+        let is_recent = as_of + STREAM_AGE_MAX_US > latest.last_ts();
+        if let Some(plan) = plan
+            .as_ref()
+            .filter(|plan| is_recent && plan.since <= as_of && plan.is_current(latest.catalog()))
+        {
+            return Ok(Beginning::Shared(Arc::clone(plan)));
+        }
+        // The newest state may have compacted the read point.
+        start = shared.and_then(|plan| {
+            config.scan(
+                &plan,
+                if as_of == point.ts {
+                    &point.state
+                } else {
+                    &latest
+                },
+            )
+        });
+        interval.with_snapshot &= start.is_none();
+        let query = Query {
+            is_past,
+            ..definition.to_query(attempt.adapter, interval, indexes_to_skip(point, as_of))
         };
-        subscription.start = kept.read(&state, attempt.adapter, cluster, begin);
-    }
-    let mut dataflow = exec.dataflow;
-    let is_constant = is_constant(&dataflow, &catalog);
-    let dependencies = SubscriptionDependencies::new(named, is_plain, &dataflow, begin, &catalog);
-    if subscription.start.is_some() {
-        set_snapshot(&mut dataflow, false);
-    }
-    name_imports(&mut dataflow, |item| catalog.dataflow_of(item));
-    dataflow.as_of = Some(begin);
-    dataflow.until = up_to;
-    let stage = Stage {
-        cluster,
-        dataflow,
-        catalog_version: catalog.version,
-        dependencies,
-        is_constant,
+        let planned = host::block_in_place(|| {
+            prepare::preparer(attempt).limited(|| query.plan(catalog, attempt.adapter))
+        })??;
+        interval.as_of = planned.begin(as_of, point);
+        chosen_view(
+            attempt.adapter,
+            attempt.txn,
+            &planned.exec.shards,
+            interval.as_of,
+            point,
+        )?;
+        definition.stage_of(planned, interval)
     };
-    let changes = Changes::begin(attempt.adapter, stage, stages, lease, admission);
-    subscription.changes = Some(changes.await?);
-    Ok(subscription)
+    drop(latest);
+    let permit = Some(config.subscriber.dataflow_permit()?);
+    Ok(Beginning::Dataflow {
+        bridge: Box::new(Bridge {
+            changes: config.changes(stage).await?,
+            plan,
+            permit,
+        }),
+        begin: interval.as_of,
+        start,
+    })
 }

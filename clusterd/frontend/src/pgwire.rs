@@ -210,7 +210,10 @@ async fn enter(arrival: &IncomingClient, mut stream: TcpStream) -> Option<Authen
     let login = async {
         take_parameters(&mut start, &parameters)?;
         let mut login = adapter.login().await?;
-        Ok((adapter.needs_password(&mut login, &start)?, login))
+        Ok((
+            adapter.needs_jwt(&login, &start) || adapter.needs_password(&mut login, &start)?,
+            login,
+        ))
     };
     let (needs_password, mut login) = match login.await {
         Ok(login) => login,
@@ -218,7 +221,17 @@ async fn enter(arrival: &IncomingClient, mut stream: TcpStream) -> Option<Authen
     };
     if needs_password {
         let binding = stream.channel_binding();
-        let asked = adapter.ask_for_password(&mut login, &start, &mut stream, binding.as_deref());
+        let asked = async {
+            if adapter.needs_jwt(&login, &start) {
+                adapter
+                    .ask_for_jwt(&mut login, &mut start, &mut stream)
+                    .await
+            } else {
+                adapter
+                    .ask_for_password(&mut login, &start, &mut stream, binding.as_deref())
+                    .await
+            }
+        };
         match tokio::time::timeout(left, asked).await {
             Ok(Ok(Ok(()))) => {}
             Ok(Ok(Err(error))) => return refuse(stream, error).await,
@@ -506,7 +519,7 @@ impl Connection {
             let count = tokio::select! {
                 biased;
                 count = read => count?,
-                () = self.session.cancel().stopped() => return Err(CloseReason::Fatal(SqlError::shutdown())),
+                () = self.session.cancel().stopped() => return Err(CloseReason::Fatal(self.session.cancel().stop_reason().into())),
                 () = after(&*self.session.adapter().host.clock, idle_limit) => return Err(CloseReason::Fatal(self.session.idle_too_long())),
             };
             if count == 0 {

@@ -42,6 +42,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::net::TcpListener;
+use tokio::net::TcpSocket;
 use tokio::sync::watch;
 use web::faults::FaultInjectors;
 use web::serving::StartupStatus;
@@ -474,23 +475,36 @@ fn with_detours(
 }
 
 async fn open_ports(config: &Config, host: &Host, faults: Option<FaultInjectors>) -> Result<Ports> {
-    let sql = bind("--sql-addr", config.sql_addr).await?;
-    let http = bind("--http-addr", config.http_addr).await?;
+    let sql = bind("--sql-addr", config.sql_addr)?;
+    let http = bind("--http-addr", config.http_addr)?;
     Ok(Ports {
         tls: Arc::new(certificate::open(config, host)?),
         sockets: Socket::open(config.socket_dir.as_deref(), sql.local_addr()?.port()).await?,
         sql,
         http,
-        places: DescriptorBudget::take()?,
+        places: DescriptorBudget::take(config.memory_limit_bytes())?,
         http_hosts: config.http_hosts.clone(),
+        http_origins: config.http_origins.clone(),
         proxies: config.proxy_protocol_from.clone().into(),
         http_proxies: config.forwarded_headers_from.clone().into(),
         faults,
     })
 }
 
-async fn bind(flag: &str, addr: SocketAddr) -> Result<TcpListener> {
-    let bound = TcpListener::bind(addr).await;
+/// When a node fails, all its clients connect to the others at once.
+const LISTEN_BACKLOG: u32 = 4096;
+
+fn bind(flag: &str, addr: SocketAddr) -> Result<TcpListener> {
+    let socket = if addr.is_ipv4() {
+        TcpSocket::new_v4()
+    } else {
+        TcpSocket::new_v6()
+    };
+    let bound = socket.and_then(|socket| {
+        socket.set_reuseaddr(true)?;
+        socket.bind(addr)?;
+        socket.listen(LISTEN_BACKLOG)
+    });
     bound.map_err(|error| cannot_bind(flag, addr, error))
 }
 

@@ -39,6 +39,7 @@ pub(super) struct Ports {
     pub places: DescriptorBudget,
     /// See [`web::RouteState::new`].
     pub http_hosts: Vec<String>,
+    pub http_origins: Vec<String>,
     /// Load balancers that tell the addresses of their clients.
     pub proxies: Arc<[Network]>,
     /// Reverse proxies that send X-Forwarded-For.
@@ -61,6 +62,7 @@ impl ClientListeners {
             http,
             places,
             http_hosts,
+            http_origins,
             proxies,
             http_proxies,
             tls,
@@ -71,7 +73,13 @@ impl ClientListeners {
             http: http.local_addr()?,
             serving: serving.clone(),
         };
-        let site = web::RouteState::new(serving.clone(), http_hosts, places.http);
+        let site = web::RouteState::new(
+            serving.clone(),
+            http_hosts,
+            http_origins,
+            places.http,
+            places.streams,
+        );
         let mut router = web::router(site.clone()).merge(console::router(site));
         if let Some(faults) = faults {
             tracing::warn!(

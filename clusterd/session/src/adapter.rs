@@ -15,20 +15,22 @@ pub(crate) mod query_threads;
 pub mod read_point;
 mod remote_queue;
 pub mod sequences;
+pub mod subscriptions;
 pub mod system_relations;
 pub mod temp_files;
 pub mod view_errors;
 
 use crate::ended::EndedSessions;
 use crate::login::failures::Failures;
+use crate::login::jwt::Issuers;
 use crate::login::policy::Policy;
 use crate::login::refused::RefusedLogins;
+use crate::login::token::Bearer;
 use crate::monitoring::{Monitor, reports};
 use crate::registry::Sessions;
 use crate::{activity, ended, registry, settings};
 use backup::Backups;
 use bytes::Bytes;
-use catalog::logins::TokenHash;
 use catalog::session::Gateway;
 use config::Config;
 use fair::FairQueues;
@@ -69,8 +71,10 @@ pub struct SessionStart {
     pub settings: Vec<(String, String)>,
     /// The password, if it was sent as text.
     pub password: Option<Password>,
-    /// The hash of the access token that the client has shown.
-    pub token: Option<TokenHash>,
+    pub token: Option<Bearer>,
+    /// The client is a page of another origin, or has named its token itself. So that cannot be a token
+    /// for another system, which a proxy has passed on.
+    pub needs_token: bool,
     /// The common name in the client's certificate, which was verified.
     pub certified: Option<String>,
     /// Where the client is, if it has come over the network.
@@ -93,6 +97,8 @@ pub struct SessionStart {
     /// connection nor in the statistics of statements, where it would drown out the statements of
     /// users.
     pub is_polling: bool,
+    /// The session only runs subscriptions over HTTP.
+    pub is_stream: bool,
 }
 
 /// An account of this machine.
@@ -152,9 +158,11 @@ pub struct Adapter {
     pub sessions: Sessions,
     pub policy: Policy,
     pub failures: Failures,
+    pub(crate) issuers: Issuers,
     pub refused: RefusedLogins,
     pub own_commits: own_commits::OwnCommits,
     pub leases: Leases,
+    pub subscriptions: subscriptions::SharedSubscriptions,
     /// Held by the subscription that is following the replacement of a materialized view.
     pub(crate) switch_turn: tokio::sync::Mutex<()>,
     /// Notifications, and news about the locks of this node's sessions.
@@ -235,6 +243,7 @@ impl Adapter {
                 registry::slot_of_node(gateway.node),
             ),
             policy: Policy::of(&config),
+            issuers: Issuers::default(),
             refused: RefusedLogins::default(),
             own_commits: own_commits::OwnCommits::default(),
             failures: Failures::new(Arc::clone(&host.clock)),
@@ -254,6 +263,7 @@ impl Adapter {
             memory: Pool::new(memory),
             helpers: QueryThreadLimiter::new(),
             leases: Leases::default(),
+            subscriptions: subscriptions::SharedSubscriptions::default(),
             switch_turn: tokio::sync::Mutex::default(),
             notification_hub,
             backups: Backups::default(),

@@ -241,6 +241,8 @@ impl Names<'_> {
             rule.encrypted
                 .map(|is| if is { "with tls" } else { "without tls" }.to_owned()),
             Some(format!("method {}", rule.method.name())),
+            rule.jwt()
+                .map(|of| format!("of issuer {:?} for audience {:?}", of.issuer, of.audience)),
         ];
         let details: Vec<String> = parts.into_iter().flatten().collect();
         (

@@ -35,7 +35,9 @@ pub mod secrecy;
 pub mod settings;
 pub mod socket;
 pub mod statement;
+pub mod task;
 pub mod transaction;
+pub mod weak_map;
 
 use crate::adapter::{Adapter, SessionStart};
 use activity::Activity;
@@ -178,6 +180,14 @@ impl Session {
         }
         let mut settings = Settings::new(&start.user).with_connection(start.port, start.tcp);
         settings.set_superuser(role.superuser, false);
+        let claims = if let login::Proof::Jwt(proof) = &login.proof {
+            Some(&proof.claims)
+        } else {
+            None
+        };
+        if claims.is_some() {
+            settings.set_jwt_limits();
+        }
         let mut messages = Messages::default();
         // Apply defaults from the most general to the most specific, then the client's start-up
         // parameters. Later values win.
@@ -193,7 +203,9 @@ impl Session {
             .map(|(n, v)| (n, v, true));
         let asked = start.settings.iter().map(|(n, v)| (n, v, false));
         for (name, value, is_of_role) in of_role.chain(asked) {
-            let is_allowed = if is_identity(name) {
+            let is_allowed = if claims.is_some() && !is_of_role {
+                settings.check_jwt_may_set(name, value)
+            } else if is_identity(name) {
                 may_set_role(&catalog, &start.user, &database, value)
             } else {
                 Ok(())
@@ -217,6 +229,9 @@ impl Session {
                 }
                 Err(error) => return Err(error),
             }
+        }
+        if let Some(claims) = claims {
+            settings.set_claims(claims);
         }
         let Registration {
             key,

@@ -6,6 +6,7 @@
 //! nodes at once. A node that cannot reach ENV's leader uses its last known catalog.
 
 pub mod failures;
+pub mod jwt;
 pub mod places;
 pub mod policy;
 pub mod pre_auth;
@@ -30,9 +31,12 @@ use scram::{Exchange, Keys};
 use state::State;
 use state::state::DEFAULT_DATABASE;
 use std::sync::Arc;
+use std::time::Duration;
+use token::Bearer;
 
 /// How much of a role's name is logged.
 const NAME_CHARS_MAX: usize = 63;
+const CHECK_JWTS_EVERY: Duration = Duration::from_secs(1);
 
 /// The verifier to store for a new password. Clients may also send a SCRAM verifier that they have
 /// made.
@@ -65,13 +69,14 @@ pub struct Login {
 }
 
 /// Why a client is taken for its role. It decides which changes end the session.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Proof {
     /// The node trusts it.
     None,
     /// A password, a certificate, its account, or a rule that believes it.
     Role,
     Token(TokenHash),
+    Jwt(jwt::JwtProof),
     /// An internal session: the node works for the role, whether that may log in or not.
     Node,
 }
@@ -129,15 +134,33 @@ impl Adapter {
     /// # Errors
     /// If it is refused whatever it shows.
     pub fn needs_password(&self, login: &mut Login, start: &SessionStart) -> Result<bool> {
-        let catalog = &login.catalog;
-        let database = catalog.database_by_name(database_of(catalog, start));
-        match self.policy.demand(catalog, start, database.map(|d| d.id)) {
+        match self.requirement(login, start) {
+            AuthRequirement::Jwt(_) if matches!(login.proof, Proof::Jwt(_)) => {}
+            AuthRequirement::Jwt(number) => {
+                return Err(self.refuse(login, start, Refusal::Rule(number)));
+            }
             AuthRequirement::Nothing if login.proof == Proof::None => login.proof = Proof::Role,
             AuthRequirement::Nothing | AuthRequirement::Trusted => {}
             AuthRequirement::Password => return Ok(login.proof == Proof::None),
             AuthRequirement::Refused(refusal) => return Err(self.refuse(login, start, refusal)),
         }
         Ok(false)
+    }
+
+    fn requirement(&self, login: &Login, start: &SessionStart) -> AuthRequirement {
+        let catalog = &login.catalog;
+        let database = catalog
+            .database_by_name(database_of(catalog, start))
+            .map(|database| database.id);
+        match &login.proof {
+            Proof::Jwt(proof) => {
+                self.policy
+                    .demand_of_jwt(catalog, start, database, &proof.options)
+            }
+            Proof::None | Proof::Role | Proof::Token(_) | Proof::Node => {
+                self.policy.demand(catalog, start, database)
+            }
+        }
     }
 
     /// The login of a client that has sent its password as text, or needs none.
@@ -156,8 +179,26 @@ impl Adapter {
             return Ok(None);
         }
         let mut login = self.login().await?;
-        if let Some(hash) = start.token {
-            self.check_token(&mut login, start, hash)?;
+        let expects_jwt = start.needs_token
+            || login
+                .catalog
+                .logins
+                .rules
+                .values()
+                .any(|rule| rule.jwt().is_some());
+        if start
+            .token
+            .take_if(|token| matches!(token, Bearer::Jwt(_)) && !expects_jwt)
+            .is_some()
+            && self.policy.may_trust(&login.catalog, start)
+        {
+            return Ok(Some(login));
+        }
+        if let Some(token) = start.token.clone() {
+            match token {
+                Bearer::Access(hash) => self.check_token(&mut login, start, hash)?,
+                Bearer::Jwt(text) => self.check_jwt(&mut login, start, &text.0).await?,
+            }
         } else if let Some(refusal) = self.policy.refuses_anyway(&login.catalog, start) {
             // Otherwise passwords could be tried from where they do not count.
             return Err(self.refuse(&login, start, refusal));
@@ -201,7 +242,7 @@ impl Adapter {
     /// while there is no leader.
     pub async fn admit_here(&self, mut start: SessionStart) -> Result<()> {
         let mut login = Login::local(self);
-        if let Some(hash) = start.token {
+        if let Some(Bearer::Access(hash)) = start.token {
             self.check_token(&mut login, &mut start, hash)?;
         }
         // No database has this name.
@@ -243,10 +284,7 @@ impl Adapter {
             }
         };
         self.note_failure(start, reason);
-        Err(login.refusal(SqlError::fatal(
-            SqlState::INVALID_PASSWORD,
-            "invalid access token",
-        )))
+        Err(login.refusal(token::invalid_token()))
     }
 
     async fn check_password(&self, login: &mut Login, start: &SessionStart) -> Result<()> {
@@ -299,11 +337,23 @@ impl Adapter {
                 )
                 .with_hint("Connect with sslmode=require, or by https.")
             }
-            Refusal::Rule(number, method) => {
+            Refusal::NoJwtRule => {
+                self.note_failure(
+                    start,
+                    "no authentication rule for the token matches the connection",
+                );
+                SqlError::fatal(
+                    SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+                    "no authentication rule accepts the token for this database and connection",
+                )
+            }
+            Refusal::Rule(number) => {
+                let method = &login.catalog.logins.rules[&number].method;
                 let name = method.name();
                 self.note_failure(start, &format!("authentication rule {number} ({name})"));
                 let what = match method {
                     Method::Peer => "Peer authentication failed",
+                    Method::Jwt(_) => "a JWT is required",
                     Method::Certificate => "certificate authentication failed",
                     Method::Reject | Method::Trust | Method::Password => {
                         "an authentication rule rejects the connection"
@@ -375,23 +425,32 @@ pub(crate) fn database_of<'a>(catalog: &'a Catalog, start: &'a SessionStart) -> 
     }
 }
 
-/// Ends sessions whose roles have changed, on this node.
+/// Ends the sessions of this node whose roles have changed or whose tokens have expired, tells
+/// subscribers of changed rights, and keeps the keys of issuers current.
 pub async fn follow_roles(adapter: Arc<Adapter>) {
     let storage = adapter.env.storage();
     let (_, mut catalog) = storage.listen_for(|changes| changes.catalog_changed);
     let mut stopping = adapter.stopping.clone();
     let mut seen = Arc::clone(storage.view().catalog());
     loop {
+        let takes_jwts = seen.logins.rules.values().any(|rule| rule.jwt().is_some())
+            && !storage.view().members().is_pool_node(adapter.env.node());
+        if takes_jwts {
+            adapter.issuers.maintain(&adapter, &seen);
+            adapter.sessions.end_expired(adapter.env.wall_us());
+        }
         tokio::select! {
             biased;
             _ = stopping.wait_for(|stop| *stop) => return,
             () = catalog.wait() => {}
+            () = adapter.host.clock.sleep(CHECK_JWTS_EVERY), if takes_jwts => {}
         }
         drop(catalog.drain());
         let catalog = Arc::clone(storage.view().catalog());
         if !has_same_logins(&catalog, &seen) {
             adapter.sessions.follow_roles(&catalog);
         }
+        adapter.subscriptions.follow_catalog(&seen, &catalog);
         seen = catalog;
     }
 }

@@ -3,6 +3,7 @@
 use crate::activity::Activity;
 use crate::adapter::SessionStart;
 use crate::login::Proof;
+use crate::login::jwt::JwtProof;
 use crate::socket::{ClientSocket, Presence};
 use catalog::Catalog;
 use catalog::access::Verifier;
@@ -21,7 +22,8 @@ use std::task::Poll;
 use std::time::Duration;
 use tls::Cipher;
 
-/// Maximum number of sessions on one node; more are refused (53300).
+/// Maximum number of sessions on one node; more are refused (53300). The HTTP port limits those of
+/// its streams itself.
 pub const SESSIONS_MAX: usize = 5_000;
 /// A pid consists of the node's slot (10 bits) and a counter (21 bits), so that a cancel request
 /// that reaches another node can be forwarded.
@@ -85,6 +87,8 @@ pub struct CancelHandle {
     /// The client has disconnected: the running statement and all later ones are cancelled.
     hung_up: AtomicBool,
     stopping: AtomicBool,
+    /// The session stops because its JWT is no longer valid.
+    is_expired: AtomicBool,
     committing: AtomicU32,
     times: Mutex<Times>,
     /// The session's memory, and its client.
@@ -111,6 +115,8 @@ pub enum Interrupt {
     Cancelled,
     /// The server is shutting down.
     Shutdown,
+    /// The session's JWT is no longer valid.
+    Expired,
 }
 
 impl From<Interrupt> for SqlError {
@@ -118,18 +124,23 @@ impl From<Interrupt> for SqlError {
         match interrupt {
             Interrupt::Cancelled => SqlError::cancelled(),
             Interrupt::Shutdown => SqlError::shutdown(),
+            Interrupt::Expired => SqlError::fatal(
+                SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+                "terminating connection because its token has expired or is no longer accepted",
+            ),
         }
     }
 }
 
 impl CancelHandle {
-    fn new(clock: Arc<dyn Clock>) -> CancelHandle {
+    pub fn new(clock: Arc<dyn Clock>) -> CancelHandle {
         CancelHandle {
             clock,
             running: AtomicBool::new(false),
             cancelled: AtomicBool::new(false),
             hung_up: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
+            is_expired: AtomicBool::new(false),
             committing: AtomicU32::new(0),
             times: Mutex::default(),
             attached: OnceLock::new(),
@@ -208,6 +219,29 @@ impl CancelHandle {
         self.waiter.wake();
     }
 
+    fn expire(&self) {
+        self.is_expired.store(true, Ordering::Release);
+        self.stop();
+    }
+
+    /// Why the session is stopping.
+    pub fn stop_reason(&self) -> Interrupt {
+        if self.is_expired.load(Ordering::Acquire) {
+            Interrupt::Expired
+        } else {
+            Interrupt::Shutdown
+        }
+    }
+
+    /// Fails if the session has to end.
+    pub fn check_stopped(&self) -> Result<()> {
+        if self.is_stopping() {
+            Err(self.stop_reason().into())
+        } else {
+            Ok(())
+        }
+    }
+
     pub fn is_cancelled(&self) -> bool {
         self.cancelled.load(Ordering::Acquire) || self.hung_up.load(Ordering::Acquire)
     }
@@ -229,8 +263,8 @@ impl CancelHandle {
         if self.is_cancelled() {
             return Err(SqlError::cancelled());
         }
-        if self.is_stopping() && !self.is_committing() {
-            return Err(SqlError::shutdown());
+        if !self.is_committing() {
+            self.check_stopped()?;
         }
         match deadline {
             Some(deadline) if now >= deadline => Err(SqlError::timeout()),
@@ -258,7 +292,7 @@ impl CancelHandle {
     pub async fn interrupted(&self) -> Interrupt {
         let reason = || match (self.is_cancelled(), self.is_stopping()) {
             (true, _) => Some(Interrupt::Cancelled),
-            (false, true) => Some(Interrupt::Shutdown),
+            (false, true) => Some(self.stop_reason()),
             (false, false) => None,
         };
         self.wait_for(reason).await
@@ -393,12 +427,21 @@ struct Entry {
     known: SessionInfo,
     /// The version of the catalog that the login was checked against.
     entered_at: u64,
+    is_stream: bool,
     proof: Proof,
     /// The session is ended if its role's password is not one of these.
     accepted: Vec<Option<Verifier>>,
 }
 
 impl Entry {
+    fn jwt(&self) -> Option<&JwtProof> {
+        if let Proof::Jwt(proof) = &self.proof {
+            Some(proof)
+        } else {
+            None
+        }
+    }
+
     fn is_valid(&self, catalog: &Catalog) -> bool {
         let Some(role) = catalog.role_by_name(&self.known.user) else {
             return false;
@@ -408,6 +451,7 @@ impl Entry {
             Proof::None => !catalog.access.needs_passwords(),
             Proof::Role => true,
             Proof::Node => return true,
+            Proof::Jwt(proof) => return details.can_login && proof.holds(catalog, role.id),
             Proof::Token(hash) => catalog.logins.tokens.contains_key(hash),
         };
         details.can_login && is_proven && self.accepted.contains(&details.password)
@@ -425,6 +469,8 @@ pub struct Sessions {
 #[derive(Default)]
 struct Registry {
     by_pid: BTreeMap<i32, Entry>,
+    /// The number of entries that are HTTP streams.
+    streams: usize,
     next: u64,
     stopping: bool,
 }
@@ -458,7 +504,7 @@ impl Sessions {
         let role = catalog.role_by_name(user);
         let password = role.and_then(|role| catalog.access.of(role.id).password.clone());
         let mut registry = self.entries.lock();
-        if registry.by_pid.len() >= SESSIONS_MAX {
+        if !start.is_stream && registry.by_pid.len() - registry.streams >= SESSIONS_MAX {
             return Err(SqlError::fatal(
                 SqlState::TOO_MANY_CONNECTIONS,
                 "sorry, too many clients already",
@@ -492,6 +538,7 @@ impl Sessions {
             cipher: start.cipher.clone(),
             activity: Arc::clone(&activity),
         };
+        registry.streams += usize::from(start.is_stream);
         registry.by_pid.insert(
             pid,
             Entry {
@@ -499,6 +546,7 @@ impl Sessions {
                 handle: Arc::clone(&handle),
                 known,
                 entered_at: catalog.version,
+                is_stream: start.is_stream,
                 proof,
                 accepted: vec![password],
             },
@@ -513,7 +561,8 @@ impl Sessions {
 
     pub fn remove(&self, key: &SessionKey) {
         let mut registry = self.entries.lock();
-        registry.by_pid.remove(&key.pid);
+        let entry = registry.by_pid.remove(&key.pid);
+        registry.streams -= usize::from(entry.is_some_and(|entry| entry.is_stream));
         self.open.set(registry.by_pid.len() as i64);
     }
 
@@ -573,8 +622,31 @@ impl Sessions {
         for entry in registry.by_pid.values() {
             // The session may have logged in at a newer catalog version.
             if entry.entered_at <= catalog.version && !entry.is_valid(catalog) {
-                entry.handle.stop();
+                if entry.jwt().is_some() {
+                    entry.handle.expire();
+                } else {
+                    entry.handle.stop();
+                }
             }
+        }
+    }
+
+    pub(crate) fn end_expired(&self, now_us: u64) {
+        let registry = self.entries.lock();
+        let expired = registry
+            .by_pid
+            .values()
+            .filter(|entry| entry.jwt().is_some_and(|proof| proof.expires_us <= now_us));
+        expired.for_each(|entry| entry.handle.expire());
+    }
+
+    pub(crate) fn jwt(&self, key: &SessionKey) -> Option<JwtProof> {
+        self.entries.lock().by_pid.get(&key.pid)?.jwt().cloned()
+    }
+
+    pub(crate) fn renew(&self, key: &SessionKey, proof: JwtProof) {
+        if let Some(entry) = self.entries.lock().by_pid.get_mut(&key.pid) {
+            entry.proof = Proof::Jwt(proof);
         }
     }
 

@@ -1,5 +1,6 @@
 //! Session settings: names, defaults, checks, and their effect on text formats.
 
+mod jwt;
 mod missing;
 mod value;
 
@@ -296,6 +297,23 @@ static SETTINGS: &[SettingDef] = &[
         Kind::Text,
         false,
         "CLUSTER that runs new dataflows and queries of the session."
+    ),
+    setting!(
+        "clusterd.claims",
+        "",
+        Kind::ReadOnly,
+        false,
+        "The claims of the JWT with which the session has logged in, as JSON."
+    ),
+    setting!(
+        "clusterd.dataflows_max",
+        "-1",
+        Kind::Integer {
+            min: -1,
+            max: 1_000_000
+        },
+        false,
+        "Dataflows that the subscriptions of the role may have for their own queries, on each node; -1 sets no limit."
     ),
     setting!(
         "clusterd.execution",
@@ -1016,6 +1034,9 @@ impl Settings {
 
     /// The name of a setting, and the canonical form of a new value.
     fn checked(&self, name: &str, value: &str) -> Result<(Cow<'static, str>, String)> {
+        if self.has_claims() && !fault_injection::is("h127s") {
+            self.check_jwt_may_set(name, value)?;
+        }
         if let Some(name) = custom_name(name)? {
             return Ok((name.into(), value.to_owned()));
         }

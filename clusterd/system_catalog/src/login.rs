@@ -3,6 +3,7 @@
 use super::BuiltinCtx;
 use super::table::{Table, array};
 use catalog::logins::ClientOrigin;
+use catalog::logins::{JwtKeys, JwtOptions};
 use repr::{Datum, PgTimestamp, RowArena};
 
 /// The authentication rules, as the lines of `pg_hba.conf` that mean the same. A rule for the Unix
@@ -41,8 +42,37 @@ pub(super) fn pg_hba_file_rules(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             ("address", address),
             ("netmask", mask),
             ("auth_method", Datum::String(rule.method.name())),
+            (
+                "options",
+                rule.jwt().map_or(Datum::Null, |of| {
+                    array(jwt_options(ctx, of).into_iter().map(text), &arena)
+                }),
+            ),
         ]);
     }
+}
+
+fn jwt_options(
+    ctx: &BuiltinCtx<'_>,
+    JwtOptions {
+        issuer,
+        audience,
+        keys,
+    }: &JwtOptions,
+) -> Vec<String> {
+    let keys = match keys {
+        JwtKeys::Discovered => None,
+        JwtKeys::Jwks(url) => Some(format!("jwks={url}")),
+        JwtKeys::Secret(id) => ctx
+            .catalog
+            .externals
+            .get(*id)
+            .map(|secret| format!("key={}", secret.name)),
+    };
+    [format!("issuer={issuer}"), format!("audience={audience}")]
+        .into_iter()
+        .chain(keys)
+        .collect()
 }
 
 /// The tokens of the roles whose privileges the reader has.

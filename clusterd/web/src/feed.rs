@@ -1,7 +1,6 @@
 //! Runs a SUBSCRIBE statement for a client over HTTP, and turns its rows into events.
 
 use super::values;
-use catalog::Item;
 use executor::introspection::latest_names;
 use executor::prepare;
 use frontend::pgwire::errors::count_error;
@@ -18,6 +17,7 @@ use session::statement::output::Output;
 use session::statement::subscription::Subscription;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use syntax::ast::SubscribeEnvelope;
 use syntax::ast::{OptionValue, Statement, WithOption};
 use syntax::parse::Parsed;
 use tokio::sync::mpsc;
@@ -87,14 +87,6 @@ impl EventFeed {
             resumed: after.is_some(),
             ahead: VecDeque::new(),
         })
-    }
-
-    /// The relations and indexes that it reads.
-    pub fn inputs(&self) -> &[Arc<Item>] {
-        self.subscription
-            .changes
-            .as_ref()
-            .map_or(&[], |changes| changes.inputs())
     }
 
     /// Until the subscription or its session ends, or the client leaves.
@@ -239,6 +231,12 @@ async fn begin(
     let Statement::Subscribe(subscribe) = Arc::make_mut(&mut parsed.statement) else {
         return Err(refused());
     };
+    if matches!(subscribe.envelope, Some(SubscribeEnvelope::Upsert(_))) {
+        return Err(SqlError::unsupported(
+            "ENVELOPE UPSERT over HTTP",
+            "Use the Postgres protocol, or WITHIN TIMESTAMP ORDER BY.",
+        ));
+    }
     // The last of equal options counts.
     let option = |name: &str, value| WithOption {
         name: name.to_owned(),

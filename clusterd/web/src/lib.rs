@@ -14,12 +14,15 @@ pub mod faults;
 pub mod feed;
 pub mod forwarded;
 mod hosts;
+pub mod live;
 mod machine;
+mod origins;
 pub mod serve;
 pub mod serving;
 mod subscribe;
 pub mod values;
 mod webhook;
+pub mod websocket;
 
 use crate::serving::StartupStatus;
 use axum::extract::FromRequest;
@@ -27,12 +30,14 @@ use axum::extract::{DefaultBodyLimit, FromRequestParts, RawQuery, Request, State
 use axum::http::StatusCode;
 use axum::http::header::{AUTHORIZATION, HeaderMap, WWW_AUTHENTICATE};
 use axum::http::request::Parts;
+use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use executor::subscribe::live::LivePlans;
 use frontend::pgwire::errors::count_error;
 use frontend::proxy::Endpoints;
 use frontend::script::no_stream;
@@ -45,12 +50,14 @@ use repr::format::checked_text;
 use repr::{SqlError, SqlState};
 use serde::Deserialize;
 use session::adapter::{Adapter, SessionStart};
-use session::login::token;
+use session::login::token::Bearer;
 use session::statement::output::{Output, RowSet};
 use std::sync::Arc;
 use std::time::Duration;
 use syntax::ast::Password;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+pub use origins::is_same_origin;
 
 /// Maximum size of the body of POST /sql.
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -66,9 +73,12 @@ pub struct RouteState {
     /// One permit per running POST /sql. Fewer than connections, so that probes and metrics are
     /// always served.
     statements: Arc<Semaphore>,
-    /// One permit per stream, which also takes one of `statements` and has to leave some.
+    /// One permit per socket or stream of events.
     subscriptions: Arc<Semaphore>,
     webhooks: Arc<webhook::Webhooks>,
+    /// The origins whose pages may send requests with a token.
+    origins: Arc<[String]>,
+    live_plans: Arc<LivePlans>,
 }
 
 /// Extracts the adapter for requests that need one; returns 503 while there is none.
@@ -90,22 +100,30 @@ impl FromRequestParts<RouteState> for Ready {
     }
 }
 
-/// The permits that a long response holds, so that it is counted and its connection is not taken
-/// for idle.
+/// The permit that a long response holds. Meanwhile its connection counts as a stream, and leaves its
+/// place to other requests.
 pub struct StreamPermit {
-    _permits: [OwnedSemaphorePermit; 2],
-    _active: Option<Arc<serve::ActiveRequest>>,
+    _permit: OwnedSemaphorePermit,
+    _connection: Option<serve::StreamingConnection>,
 }
 
 impl RouteState {
     /// `hosts`: additional names under which POST /sql answers on loopback. `connections_max`:
-    /// connection limit of the HTTP port.
-    pub fn new(serving: StartupStatus, hosts: Vec<String>, connections_max: usize) -> RouteState {
+    /// connection limit of the HTTP port, apart from its streams.
+    pub fn new(
+        serving: StartupStatus,
+        hosts: Vec<String>,
+        origins: Vec<String>,
+        connections_max: usize,
+        streams_max: usize,
+    ) -> RouteState {
         RouteState {
             serving,
             hosts: Arc::new(Hosts::new(hosts)),
             statements: Arc::new(Semaphore::new(connections_max - connections_max / 4)),
-            subscriptions: Arc::new(Semaphore::new(connections_max / 2)),
+            subscriptions: Arc::new(Semaphore::new(streams_max)),
+            origins: origins.into(),
+            live_plans: Arc::default(),
             webhooks: Arc::new(webhook::Webhooks::new(connections_max / 2)),
         }
     }
@@ -139,22 +157,27 @@ impl RouteState {
                     SqlState::TOO_MANY_CONNECTIONS,
                     "too many subscriptions over HTTP",
                 )
-                .with_detail("Each open console counts as one.")
+                .with_detail("The limit of open files (ulimit -n) and the memory limit decide how many a node takes.")
             })?;
         Ok(StreamPermit {
-            _permits: [stream, self.request_permit()?],
-            _active: request.extensions().get().cloned(),
+            _permit: stream,
+            _connection: request
+                .extensions()
+                .get::<Arc<serve::ActiveRequest>>()
+                .map(|request| request.begin_stream()),
         })
     }
 }
 
 pub fn router(site: RouteState) -> Router {
     Router::new()
+        .route("/sql", post(sql))
+        .route("/subscribe", get(subscribe::subscribe))
+        .layer(from_fn_with_state(site.clone(), origins::cors))
+        .route("/live", get(live::upgrade))
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
-        .route("/sql", post(sql))
-        .route("/subscribe", get(subscribe::subscribe))
         .route(
             "/api/webhook/{database}/{schema}/{source}",
             post(webhook::deliver),
@@ -321,6 +344,7 @@ fn session_start<B>(request: &Request<B>) -> SessionStart {
         user,
         password,
         token,
+        needs_token: request.extensions().get::<origins::CrossOrigin>().is_some(),
         ..anonymous_start(request)
     }
 }
@@ -331,7 +355,7 @@ fn credentials(headers: &HeaderMap) -> Option<SessionStart> {
     let (scheme, encoded) = text.split_once(' ')?;
     if scheme.eq_ignore_ascii_case("bearer") {
         return Some(SessionStart {
-            token: Some(token::hash_of(encoded.trim())?),
+            token: Some(Bearer::of(encoded.trim())?),
             ..SessionStart::default()
         });
     }

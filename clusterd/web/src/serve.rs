@@ -199,7 +199,8 @@ impl ConnectionLimiter {
             let changed = self.changed.notified();
             {
                 let mut taken = self.taken.lock();
-                if taken.by.len() < self.max || taken.make_room() {
+                while taken.by.len() >= self.max && taken.make_room() {}
+                if taken.by.len() < self.max {
                     return self.take(&mut taken);
                 }
             }
@@ -251,14 +252,35 @@ impl Drop for ConnectionPermit {
     }
 }
 
-/// A request in progress. An answer that streams keeps it, so that its connection does not count as
-/// idle.
+/// A request in progress.
 pub(super) struct ActiveRequest(Arc<ConnectionPermit>);
 
 impl ActiveRequest {
+    /// Frees the connection's slot.
+    pub fn begin_stream(&self) -> StreamingConnection {
+        let places = &self.0.places;
+        places.taken.lock().by.remove(&self.0.id);
+        places.changed.notify_one();
+        StreamingConnection(Arc::clone(&self.0))
+    }
+
     fn new(place: &Arc<ConnectionPermit>) -> ActiveRequest {
         place.asks(true);
         ActiveRequest(Arc::clone(place))
+    }
+}
+
+/// A connection that has a stream. Afterwards it is an idle one again, which may have to make room.
+pub(super) struct StreamingConnection(Arc<ConnectionPermit>);
+
+impl Drop for StreamingConnection {
+    fn drop(&mut self) {
+        let mut taken = self.0.places.taken.lock();
+        let holder = Holder {
+            silent_since: Some(taken.tick()),
+            needed: Arc::clone(&self.0.needed),
+        };
+        taken.by.insert(self.0.id, holder);
     }
 }
 

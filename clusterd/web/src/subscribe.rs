@@ -7,6 +7,7 @@
 
 use super::feed::{Event, EventFeed};
 use super::{Ready, RouteState, check_texts, error_body, error_response, refusal, session_start};
+use crate::origins;
 use axum::body::Body;
 use axum::extract::{Query, Request, State};
 use axum::http::StatusCode;
@@ -22,6 +23,7 @@ use serde::Deserialize;
 use serde_json::json;
 use session::Session;
 use session::adapter::Adapter;
+use session::adapter::SessionStart;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,7 +58,7 @@ pub(super) async fn subscribe(
     }
     // Unlike a POST of JSON, every web page can have its visitor's browser send a GET.
     let origin = request.headers().get("sec-fetch-site");
-    if origin.is_some_and(|origin| origin == "cross-site") {
+    if origin.is_some_and(|origin| origin == "cross-site") && !origins::is_listed(&site, &request) {
         return (
             StatusCode::FORBIDDEN,
             "pages of other sites cannot subscribe\n",
@@ -122,7 +124,11 @@ async fn open(
         asked.user.as_ref(),
         asked.database.as_ref(),
     ])?;
-    let mut start = session_start(request);
+    adapter.subscriptions.start_turn(&adapter.host).await?;
+    let mut start = SessionStart {
+        is_stream: true,
+        ..session_start(request)
+    };
     let login = adapter.admit_head(&mut start).await?;
     let login = adapter
         .admit_rest(login, &mut start, asked.user, asked.database)
@@ -155,7 +161,7 @@ async fn open(
 }
 
 /// Whether the same request may succeed later, or on another node.
-fn is_transient(error: &SqlError) -> bool {
+pub(crate) fn is_transient(error: &SqlError) -> bool {
     ["08", "40", "53", "55", "57", "58"]
         .iter()
         .any(|class| error.sqlstate.as_str().starts_with(class))

@@ -1,9 +1,8 @@
 //! A subscriber that leaves after each visit, and resumes with its token after changes of rows and
 //! definitions.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context, Result, bail, ensure};
+use harness::live::{Change, RowCounts};
 use harness::sql::error_text;
 use harness::{Answer, Sql, sqlstate};
 
@@ -14,7 +13,7 @@ pub struct Subscriber {
     query: String,
     token: Option<String>,
     /// The sum of the changes up to the token.
-    rows: BTreeMap<Vec<Option<String>>, i64>,
+    rows: RowCounts,
 }
 
 impl Subscriber {
@@ -22,7 +21,7 @@ impl Subscriber {
         Subscriber {
             query: query.to_owned(),
             token: None,
-            rows: BTreeMap::new(),
+            rows: RowCounts::default(),
         }
     }
 
@@ -52,13 +51,13 @@ impl Subscriber {
         let changes = match resumed {
             Some(changes) => changes,
             None => {
-                self.rows.clear();
+                self.rows = RowCounts::default();
                 sql.rows(&subscribe(format!("(resumable) as of {now}")))
                     .await?
             }
         };
         self.apply(&changes)?;
-        if let Some(difference) = self.answer()?.difference(&expected) {
+        if let Some(difference) = self.rows.answer().difference(&expected) {
             bail!(
                 "a subscriber (<, resumed: {has_resumed}) and the query (>) differ: {difference}\nquery: {}",
                 self.query
@@ -68,12 +67,16 @@ impl Subscriber {
     }
 
     fn apply(&mut self, changes: &Answer) -> Result<()> {
+        let mut all = vec![];
         for change in changes.rows() {
             let [_timestamp, _progressed, diff, row @ .., token] = &change[..] else {
                 bail!("a row of SUBSCRIBE has too few columns");
             };
             match diff {
-                Some(diff) => *self.rows.entry(row.to_vec()).or_default() += diff.parse::<i64>()?,
+                Some(diff) => all.push(Change {
+                    diff: diff.parse()?,
+                    row: row.to_vec(),
+                }),
                 None => self.token.clone_from(token),
             }
         }
@@ -81,16 +84,6 @@ impl Subscriber {
             changes.is_empty() || self.token.is_some(),
             "SUBSCRIBE has ended without a token"
         );
-        Ok(())
-    }
-
-    fn answer(&self) -> Result<Answer> {
-        let mut rows = vec![];
-        for (row, count) in &self.rows {
-            let count = usize::try_from(*count)
-                .with_context(|| format!("{row:?} was retracted too often: {}", self.query))?;
-            rows.extend(std::iter::repeat_n(row.clone(), count));
-        }
-        Ok(Answer::new(rows))
+        self.rows.apply(all).context(self.query.clone())
     }
 }

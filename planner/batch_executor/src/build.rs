@@ -8,6 +8,7 @@ use super::restriction::{Restriction, passes_through};
 use super::{Query, anti, in_list};
 use plan::mfp::{Mfp, MfpPlan};
 use plan::mir::{Id, Mir, RecursionKind};
+use plan::scalar::EvalCtx;
 use plan::scalar::ScalarExpr;
 use repr::{RowArena, SqlError};
 
@@ -223,36 +224,7 @@ impl<'q> Query<'q> {
         if let Some(time) = self.env.time {
             mfp.fix_time(time);
         }
-        mfp.visit_expressions_mut(&mut |e| {
-            self.fold(e);
-            e.visit_mut_post(&mut |part| {
-                if let Some(test) = in_list::in_list(part) {
-                    *part = test;
-                    self.fold(part);
-                }
-            });
-        });
-        mfp
-    }
-
-    /// Computes calls whose arguments are known. One that fails is left to the rows that need it.
-    fn fold(&self, e: &mut ScalarExpr) {
-        e.visit_mut_post(&mut |e| {
-            let ty = match e {
-                ScalarExpr::Call { args, ty, .. }
-                    if args.iter().all(|arg| arg.as_literal().is_some()) =>
-                {
-                    ty.clone()
-                }
-                _ => return,
-            };
-            let arena = RowArena::new();
-            let known = e.eval(self.env.ctx, &[], &arena);
-            let known = known.map(|value| ScalarExpr::literal(value, ty));
-            if let Ok(known) = known {
-                *e = known;
-            }
-        });
+        with_constants_folded(mfp, self.env.ctx)
     }
 
     fn union(&mut self, inputs: &'q [Mir], only: &Restriction) -> Result<Pipeline<'q>, SqlError> {
@@ -290,4 +262,38 @@ impl<'q> Query<'q> {
             Ok(input)
         }
     }
+}
+
+/// The block with the expressions computed that depend on no row.
+pub(super) fn with_constants_folded(mut mfp: Mfp, ctx: &EvalCtx) -> Mfp {
+    mfp.visit_expressions_mut(&mut |e| {
+        fold(e, ctx);
+        e.visit_mut_post(&mut |part| {
+            if let Some(test) = in_list::in_list(part) {
+                *part = test;
+                fold(part, ctx);
+            }
+        });
+    });
+    mfp
+}
+
+/// Computes calls whose arguments are known. One that fails is left to the rows that need it.
+fn fold(e: &mut ScalarExpr, ctx: &EvalCtx) {
+    e.visit_mut_post(&mut |e| {
+        let ty = match e {
+            ScalarExpr::Call { args, ty, .. }
+                if args.iter().all(|arg| arg.as_literal().is_some()) =>
+            {
+                ty.clone()
+            }
+            _ => return,
+        };
+        let arena = RowArena::new();
+        let known = e.eval(ctx, &[], &arena);
+        let known = known.map(|value| ScalarExpr::literal(value, ty));
+        if let Ok(known) = known {
+            *e = known;
+        }
+    });
 }

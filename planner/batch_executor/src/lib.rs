@@ -43,6 +43,7 @@ mod parallel;
 mod pipeline;
 mod probe;
 mod profile;
+mod read_set;
 mod recursive;
 mod relations;
 mod remote;
@@ -67,6 +68,7 @@ use plan::mir::Mir;
 use plan::scalar::eval::EvalCtx;
 use profile::Profile;
 pub use profile::{Clock, OperatorStats, ProfiledRows, ReadPath, ReadStats, analyze};
+pub use read_set::{KeyRange, ReadRecorder, ReadSet, filtered_ranges};
 pub use relations::{
     Index, IndexKind, Next, OpenIndex, OpenedIndex, Parts, Relations, RemoteQuery, RowSink, Search,
     feed,

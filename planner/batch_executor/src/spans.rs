@@ -31,7 +31,7 @@ use values::{Cut, ValueSet};
 const COMBINATIONS_MAX: usize = 10_000;
 
 /// A place between two keys of an index: before or after all keys that begin with some values.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Edge {
     pub prefix: Row,
     pub is_after: bool,
@@ -60,7 +60,7 @@ impl Edge {
 }
 
 /// A range of the keys of an index.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Span {
     pub(super) start: Edge,
     pub(super) end: Edge,
@@ -114,6 +114,21 @@ impl Span {
         let key = &self.start.prefix;
         let is_key = *key == self.end.prefix && !key.iter().any(|value| value.is_null());
         (is_key && key.byte_len() > 0).then_some(key)
+    }
+
+    /// `key` must have at least as many values as the ends of the span.
+    pub(super) fn contains(&self, key: &[Datum<'_>]) -> bool {
+        let precedes = |edge: &Edge| {
+            let mut orders = edge
+                .prefix
+                .iter()
+                .zip(key)
+                .map(|(own, value)| own.cmp(value));
+            orders
+                .find(|order| order.is_ne())
+                .map_or(!edge.is_after, Ordering::is_lt)
+        };
+        precedes(&self.start) && !precedes(&self.end)
     }
 
     /// `None` if no key lies in both.

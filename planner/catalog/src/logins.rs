@@ -1,9 +1,12 @@
 //! How clients log in: authentication rules, and the tokens that HTTP clients show in place of a
 //! password. Passwords themselves are in [`super::access::RoleDetails`].
 
+use crate::Catalog;
+use repr::GlobalId;
 use repr::{DatabaseId, Network, RoleId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// The rules and tokens of an environment.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -18,7 +21,7 @@ pub struct Logins {
 }
 
 /// Which clients have to prove what. `None` matches every client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoginRule {
     /// This role and its members.
     pub role: Option<RoleId>,
@@ -36,7 +39,7 @@ pub enum ClientOrigin {
     Network(Network),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Method {
     Trust,
     /// The role's password, or over HTTP one of its tokens.
@@ -46,17 +49,48 @@ pub enum Method {
     /// The account at the other end of the Unix socket has the role's name.
     Peer,
     Reject,
+    /// From feature level 3 on.
+    Jwt(Arc<JwtOptions>),
+}
+
+/// The tokens that a rule accepts.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct JwtOptions {
+    pub issuer: String,
+    pub audience: String,
+    pub keys: JwtKeys,
+}
+
+/// The source of the keys that verify tokens.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum JwtKeys {
+    /// The issuer's OpenID configuration names the key set.
+    Discovered,
+    /// The URL of a JSON Web Key Set.
+    Jwks(String),
+    Secret(GlobalId),
+}
+
+impl LoginRule {
+    pub fn jwt(&self) -> Option<&Arc<JwtOptions>> {
+        if let Method::Jwt(options) = &self.method {
+            Some(options)
+        } else {
+            None
+        }
+    }
 }
 
 impl Method {
     /// The method's name in `pg_hba.conf`.
-    pub fn name(self) -> &'static str {
+    pub fn name(&self) -> &'static str {
         match self {
             Method::Trust => "trust",
             Method::Password => "scram-sha-256",
             Method::Certificate => "cert",
             Method::Peer => "peer",
             Method::Reject => "reject",
+            Method::Jwt(_) => "jwt",
         }
     }
 }
@@ -90,6 +124,14 @@ impl Logins {
     pub fn forget_database(&mut self, database: DatabaseId) {
         self.rules.retain(|_, rule| rule.database != Some(database));
         self.closed.remove(&database);
+    }
+}
+
+impl Catalog {
+    /// A token cannot give a role that policies do not restrict.
+    pub fn may_log_in_by_jwt(&self, role: RoleId) -> bool {
+        self.role(role).is_some_and(|role| !role.superuser)
+            && !self.access.of(role).bypasses_row_security
     }
 }
 

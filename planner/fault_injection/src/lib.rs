@@ -253,6 +253,41 @@ pub const BUGS: &[(&str, &str)] = &[
         "a view of which a query reads no row is not asked for its error",
     ),
     (
+        "h120",
+        "a subscriber does not watch a span in which it has found no row",
+    ),
+    (
+        "h120n",
+        "equal numerics with different scales are routed apart",
+    ),
+    (
+        "h121",
+        "new key ranges are not checked against the retained changes",
+    ),
+    (
+        "h121d",
+        "a delta is computed although two inputs have changed",
+    ),
+    ("h122", "the changes of a subscriber are not consolidated"),
+    ("h123", "the progress of a socket passes a pending refresh"),
+    (
+        "h124",
+        "sync uses the node's applied time instead of a read point",
+    ),
+    (
+        "h125",
+        "parameters and claims are missing from the key under which runs are shared",
+    ),
+    (
+        "h126",
+        "queued changes are sent without a check of the role's rights",
+    ),
+    (
+        "h127",
+        "a token's header chooses the algorithm, so a public key serves as an HMAC secret",
+    ),
+    ("h127s", "a session can change the claims of its token"),
+    (
         "h92",
         "a page of a cursor repeats the rows of the page before",
     ),

@@ -1,6 +1,7 @@
 //! Plans of queries and subscriptions.
 
 use super::ResumeToken;
+use crate::plans::Envelope;
 use crate::plans::{CopyToPlan, Plan};
 use crate::statement::dml::locked::LockedRows;
 use crate::statement::row_steps::RowSteps;
@@ -123,6 +124,7 @@ pub struct SubscribePlan {
     /// The query's ORDER BY up to the first term that is not in `desc`, for a client that shows the
     /// rows. Changes are not sorted by it.
     pub order_by: Vec<plan::mir::ColumnOrder>,
+    pub envelope: Option<Envelope>,
     pub snapshot: bool,
     pub progress: bool,
     /// Progress rows have a token in a further column.
@@ -139,16 +141,26 @@ pub struct SubscribePlan {
 
 impl SubscribePlan {
     /// `mz_timestamp`, `mz_progressed` (with PROGRESS), `mz_diff`, then the relation's columns,
-    /// nullable in progress rows.
+    /// nullable in progress rows. ENVELOPE UPSERT has `mz_state`, the key and the values instead.
     pub fn output_desc(&self) -> RelationDesc {
         let mut desc = RelationDesc::empty();
         desc.push("mz_timestamp", SqlType::MzTimestamp.nullable(false));
         if self.progress {
             desc.push("mz_progressed", SqlType::Bool.nullable(false));
         }
-        desc.push("mz_diff", SqlType::Int64.nullable(self.progress));
-        for (name, ty) in self.desc.columns() {
-            desc.push(name, ty.ty.clone().nullable(ty.nullable || self.progress));
+        if let Some(Envelope::Upsert { key, values }) = &self.envelope {
+            desc.push("mz_state", SqlType::Text.nullable(self.progress));
+            for &column in key.iter().chain(values) {
+                desc.push(
+                    &self.desc.names[column],
+                    self.desc.types[column].ty.clone().nullable(true),
+                );
+            }
+        } else {
+            desc.push("mz_diff", SqlType::Int64.nullable(self.progress));
+            for (name, ty) in self.desc.columns() {
+                desc.push(name, ty.ty.clone().nullable(ty.nullable || self.progress));
+            }
         }
         if self.is_resumable {
             desc.push("mz_resume_token", SqlType::Text.nullable(true));

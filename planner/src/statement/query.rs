@@ -8,8 +8,8 @@ use crate::lower::{lower, lower_scalar};
 use crate::names::Relation;
 use crate::params::ParamTypes;
 use crate::plans::{
-    AsOfPlan, ControlPlan, DdlPlan, DeclarePlan, DeclareSource, Effect, ExplainPlan, FetchPlan,
-    Plan, PreparePlan, QueryPlan, SelectPlan, SubscribePlan,
+    AsOfPlan, ControlPlan, DdlPlan, DeclarePlan, DeclareSource, Effect, Envelope, ExplainPlan,
+    FetchPlan, Plan, PreparePlan, QueryPlan, SelectPlan, SubscribePlan,
 };
 use crate::query::from::any_time::read_at_any_time;
 use crate::query::function::sequence_fn::sequence_use;
@@ -174,7 +174,12 @@ pub(super) fn plan_subscribe(
             .as_ref()
             .map(|e| time(planner, e, "UP TO"))
             .transpose()?;
+        let envelope = subscribe
+            .envelope
+            .as_ref()
+            .map(|clause| Envelope::plan(clause, &desc));
         Ok(SubscribePlan {
+            envelope: envelope.transpose()?,
             mir,
             desc,
             order_by,

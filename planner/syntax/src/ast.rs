@@ -25,7 +25,7 @@ pub use function::{
     FunctionStatement, FunctionType,
 };
 pub use grant::{GrantStatement, GrantTerms, GrantedOn};
-pub use login::{LoginStatement, ValidFor};
+pub use login::{LoginStatement, RuleMethod, ValidFor};
 pub use plpgsql_block::{
     BlockStatement, Command, Condition, Declaration, Destination, Handler, Loop, LoopKind,
     PlpgsqlBlock, Raise, RaiseOption, Rows, Severity, Target, VariableType,
@@ -752,9 +752,26 @@ impl Copy {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Subscribe {
     pub relation: SubscribeRelation,
+    pub envelope: Option<SubscribeEnvelope>,
     pub options: Vec<WithOption>,
     pub as_of: Option<AsOf>,
     pub up_to: Option<Expr>,
+}
+
+/// How the changes of one timestamp are returned.
+#[derive(Clone, Debug, PartialEq)]
+pub enum SubscribeEnvelope {
+    /// `ENVELOPE UPSERT (KEY (..))`
+    Upsert(Vec<Ident>),
+    /// `WITHIN TIMESTAMP ORDER BY ..`
+    Ordered(Vec<OrderedColumn>),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct OrderedColumn {
+    pub name: Ident,
+    pub desc: bool,
+    pub nulls_last: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -16,7 +16,9 @@
 pub mod answer;
 pub mod certificates;
 pub mod files;
+pub mod jwt;
 pub mod kafka;
+pub mod live;
 pub mod mariadb;
 pub mod mesh;
 pub mod postgres;

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use futures::{SinkExt, StreamExt};
+use harness::live::LiveClient;
 use harness::mesh::Mesh;
 use harness::server::http_post;
 use serde_json::{Value, json};
@@ -11,6 +12,7 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
+use crate::clients::live::{code, handshake};
 use crate::support::node::{Node, all, binary, column, patient, run};
 use crate::support::wait::{soon, until};
 
@@ -366,50 +368,34 @@ fn a_script_goes_on_after_it_has_set_its_own_password() {
 }
 
 #[test]
-fn a_live_query_is_shared_within_a_role_until_its_view_is_dropped() {
+fn a_live_query_has_the_rights_of_the_cookie_until_its_view_is_dropped() {
     run(async {
         let node = Node::start();
         let sql = node.sql_after("create table t as select 1 as a; create materialized view v as table t; create role ann login").await;
-        let subscribe = async |user| {
-            let mut page = Page::of(&node, user).await;
-            page.send(json!({ "type": "subscribe", "id": 1, "sql": "subscribe (select a + 1 from v)", "shared": true })).await;
-            page
+        let at = node.server.http_addr();
+        let subscribe = async |cookie: &str| {
+            let headers = [("origin", &*format!("http://{at}")), ("cookie", cookie)];
+            let mut client =
+                LiveClient::over(handshake(at, "/console/live", &headers).await?, json!({}))
+                    .await?;
+            client
+                .subscribe(&[("select a + 1 from v", json!([]))])
+                .await?;
+            client.sync().await.map(|_| client)
         };
-        // The next changes as counts and rows, or the message of an error.
-        let news = async |page: &mut Page| loop {
-            let reply = page.next().await;
-            if let Some(changes) = reply["changes"].as_array() {
-                break Value::from_iter(
-                    changes
-                        .iter()
-                        .map(|change| json!([change["diff"], change["row"][0]])),
-                );
-            }
-            if reply["type"] == "error" {
-                break reply["error"]["message"].clone();
-            }
+        let cookie = async |user| {
+            sign_in(at, json!({ "user": user }))
+                .await
+                .expect("a cookie")
         };
-        let mut first = subscribe("clusterd").await;
-        assert_eq!(news(&mut first).await, json!([[1, "2"]]));
-        all(&sql, &["update t set a = 2"]).await;
-        assert_eq!(news(&mut first).await, json!([[-1, "2"], [1, "3"]]));
-        let mut second = subscribe("clusterd").await;
-        assert_eq!(news(&mut second).await, json!([[1, "3"]]));
-        assert_eq!(
-            news(&mut subscribe("ann").await).await,
-            "permission denied for materialized view v"
-        );
-        soon(
-            &sql,
-            "select count(*) from pg_stat_activity where query like 'subscribe%'",
-            "1",
-        )
-        .await;
-        drop(first);
+        assert_eq!(code(subscribe("a=b").await), "28000");
+        let mut page = subscribe(&cookie("clusterd").await).await.expect("rows");
+        assert_eq!(code(subscribe(&cookie("ann").await).await), "42501");
         all(&sql, &["insert into t values (7)"]).await;
-        assert_eq!(news(&mut second).await, json!([[1, "8"]]));
+        page.sync().await.expect("progress");
+        assert_eq!(page.rows(0).line(), "2 8");
         all(&sql, &["drop materialized view v"]).await;
-        assert_eq!(news(&mut second).await, "relation \"v\" was dropped");
+        assert_eq!(code(page.sync().await), "42P01");
     });
 }
 

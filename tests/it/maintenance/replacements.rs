@@ -417,12 +417,28 @@ fn a_subscriber_gets_the_changes_before_the_switch_if_an_old_input_is_dropped() 
         let setup = "create table a (n int); create table b (n int); insert into a values (1);
             create cluster other (workers 1); create materialized view m as table a";
         let sql = node.sql_after(setup).await;
-        let mut behind = subscriber(&node, "other", "(select -n from m)").await;
-        let mut ahead = subscriber(&node, "other", "(select -n from m)").await;
-        all(&sql, &["insert into a values (2)", &replace("table b")]).await;
+        let mut behind =
+            subscribers::Subscriber::computed_in(&node, "other", "(select -n from m)").await;
+        let mut ahead = subscriber(&node, "quickstart", "(select -n from m)").await;
+        all(&sql, &["insert into a values (2)"]).await;
+        assert_eq!(behind.changes(2).await, ["1:-1", "1:-2"]);
+        all(
+            &sql,
+            &[
+                "alter cluster other set (replication factor 0)",
+                &replace("table b"),
+            ],
+        )
+        .await;
         assert_eq!(ahead.changes(2).await, ["1:-2", "-1:-1 -1:-2"]);
-        all(&sql, &["drop table a"]).await;
-        assert_eq!(behind.changes(1).await, ["1:-2"]);
+        all(
+            &sql,
+            &[
+                "drop table a",
+                "alter cluster other set (replication factor 1)",
+            ],
+        )
+        .await;
         let said = behind.end().await;
         assert!(
             said.starts_with("0A000") && said.contains("\"a\" was dropped"),

@@ -25,7 +25,17 @@ pub(crate) fn request_reports<'a>(
             names.contains("mz_view_errors"),
             view_errors::request(attempt, point),
         );
-        let (view_errors, reports) = tokio::join!(errors, request(attempt.adapter, names));
+        let (view_errors, mut reports) = tokio::join!(errors, request(attempt.adapter, names));
+        // The other sessions of the role belong to other users.
+        if attempt.context.settings.has_claims() {
+            reports
+                .sessions
+                .retain(|(_, session)| session.pid == attempt.key().pid);
+            reports = Reports {
+                sessions: reports.sessions,
+                ..Reports::default()
+            };
+        }
         Reports {
             view_errors,
             ..reports

@@ -10,6 +10,7 @@ use crate::transaction::scratch::check_level;
 use catalog::Subject;
 use catalog::grants::Privileges;
 use optimizer::optimize::SelectPath;
+use planner::plans::QueryPlan;
 use planner::plans::WritePlan;
 use planner::{Plan, SessionView};
 use repr::error::Result;
@@ -44,6 +45,12 @@ impl Preparer<'_> {
         occasion: AuthorizationPhase,
     ) -> Result<&'c Compiled> {
         check_level(point, params.iter().map(|(value, _)| value))?;
+        if compiled.plan().is_some_and(is_ddl_or_admin) {
+            self.attempt
+                .context
+                .settings
+                .check_no_jwt("run this statement")?;
+        }
         let access = AccessMode::of(compiled);
         if occasion == AuthorizationPhase::Run {
             if let Some(statement) = access.writes
@@ -133,5 +140,13 @@ mod tests {
         let access = AccessMode::of_plan(&explain);
         assert_eq!(access.writes, None);
         assert_eq!(access.changes, [GlobalId(7)]);
+    }
+}
+
+fn is_ddl_or_admin(plan: &Plan) -> bool {
+    match plan {
+        Plan::Ddl(_) | Plan::Admin(_) => true,
+        Plan::Query(QueryPlan::Explain(explain)) => is_ddl_or_admin(&explain.target),
+        Plan::Query(_) | Plan::Write(_) | Plan::Control(_) | Plan::NoOp { .. } => false,
     }
 }

@@ -15,12 +15,16 @@ use futures::future::join_all;
 use node::lead::{PeekRequest, Snapshot};
 use optimizer::optimize::{Arrangement, QueryInputs};
 use plan::lir::nests_within_limit;
+use plan::memory::Pool;
 use plan::memory::Reservation;
 use plan::{Mfp, Mir};
 use protocol::monitoring::Wait;
 use repr::error::Result;
+use repr::format::FormatCtx;
 use repr::{GlobalId, Level, Row, SqlError, Timestamp};
 use session::Attempt;
+use session::activity::Activity;
+use session::adapter::Adapter;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -51,9 +55,32 @@ pub(super) struct ArrangedInputs {
     pending: Mutex<Vec<(Arrangement, RemoteQuery)>>,
 }
 
+/// The parts of a session that reads of arrangements need.
+#[derive(Clone, Copy)]
+pub(super) struct PeekContext<'a> {
+    pub adapter: &'a Adapter,
+    pub memory: &'a Arc<Pool>,
+    pub format: &'a FormatCtx,
+    pub is_relaxed: bool,
+    /// Shows what a statement waits for.
+    pub activity: Option<&'a Arc<Activity>>,
+}
+
+impl<'a> PeekContext<'a> {
+    pub fn of(attempt: &'a Attempt<'_>) -> Self {
+        PeekContext {
+            adapter: attempt.adapter,
+            memory: attempt.memory,
+            format: &attempt.context.eval.format,
+            is_relaxed: attempt.context.settings.relaxed_reads(),
+            activity: Some(attempt.activity()),
+        }
+    }
+}
+
 /// A request for all rows of an arrangement, after a block.
 pub(super) fn peek_request(
-    attempt: &Attempt<'_>,
+    context: PeekContext<'_>,
     catalog: &Catalog,
     export: GlobalId,
     ts: Timestamp,
@@ -68,9 +95,9 @@ pub(super) fn peek_request(
         mfp,
         limit: None,
         query: None,
-        bytes_max: answer_bytes_max(attempt.memory),
+        bytes_max: answer_bytes_max(context.memory),
         catalog_version: catalog.version,
-        relaxed: attempt.context.settings.relaxed_reads(),
+        relaxed: context.is_relaxed,
     }
 }
 
@@ -81,7 +108,7 @@ impl ArrangedInputs {
     /// If no arrangement of a view can be read. So a view's error reaches the query even if the query
     /// reads none of its rows.
     pub async fn open(
-        attempt: &Attempt<'_>,
+        context: PeekContext<'_>,
         inputs: &QueryInputs,
         catalog: &Catalog,
         ts: Timestamp,
@@ -91,10 +118,12 @@ impl ArrangedInputs {
         let Some(first) = all().next() else {
             return Ok(opened);
         };
-        let _waiting = attempt.activity().waiting(Wait::Peek(first.export));
-        let (clusters, unused) = (&attempt.adapter.clusters, Arc::new(Mfp::identity(0)));
+        let _waiting = context
+            .activity
+            .map(|of| of.waiting(Wait::Peek(first.export)));
+        let (clusters, unused) = (&context.adapter.clusters, Arc::new(Mfp::identity(0)));
         let take = |of: &Arrangement| {
-            let request = peek_request(attempt, catalog, of.export, ts, Arc::clone(&unused));
+            let request = peek_request(context, catalog, of.export, ts, Arc::clone(&unused));
             let cluster = of.cluster;
             async move { clusters.snapshot(cluster, &request).await }
         };
@@ -207,7 +236,7 @@ impl ArrangedInputs {
     /// Fetches the answers that the last run has lacked.
     pub async fn fetch(
         &mut self,
-        attempt: &Attempt<'_>,
+        context: PeekContext<'_>,
         catalog: &Catalog,
         ts: Timestamp,
     ) -> Result<(), ArrangementError> {
@@ -215,11 +244,13 @@ impl ArrangedInputs {
         let Some((first, _)) = pending.first() else {
             return Ok(());
         };
-        let _waiting = attempt.activity().waiting(Wait::Peek(first.export));
-        attempt.adapter.metrics.fetch_rounds.inc();
+        let _waiting = context
+            .activity
+            .map(|of| of.waiting(Wait::Peek(first.export)));
+        context.adapter.metrics.fetch_rounds.inc();
         let fetch = |(of, query): &(Arrangement, RemoteQuery)| {
-            let (request, cluster) = (remote_request(attempt, catalog, of, query, ts), of.cluster);
-            let clusters = &attempt.adapter.clusters;
+            let (request, cluster) = (remote_request(context, catalog, of, query, ts), of.cluster);
+            let clusters = &context.adapter.clusters;
             async move { clusters.peek(cluster, request?).await }
         };
         let fetched: Vec<_> = pending.iter().map(fetch).collect();
@@ -227,7 +258,7 @@ impl ArrangedInputs {
             let held = rows.and_then(|rows| {
                 let bytes = |(row, _): &(Row, _)| row.heap_bytes() + size_of::<(Row, i64)>();
                 self.answer_bytes += rows.iter().map(bytes).sum::<usize>();
-                attempt
+                context
                     .memory
                     .hold(&mut self.reservation, self.answer_bytes)?;
                 Ok(rows)
@@ -242,18 +273,18 @@ impl ArrangedInputs {
 }
 
 fn remote_request(
-    attempt: &Attempt<'_>,
+    context: PeekContext<'_>,
     catalog: &Catalog,
     arrangement: &Arrangement,
     query: &RemoteQuery,
     ts: Timestamp,
 ) -> Result<PeekRequest> {
     // Other nodes know no session.
-    let (mut plan, settings) = (query.plan.clone(), &attempt.context.eval.format);
+    let (mut plan, settings) = (query.plan.clone(), context.format);
     plan.visit_mut_post(&mut |node| {
         planner::mir::visit_scalars_mut(node, &mut |e| e.bind_settings(settings));
     });
-    let request = |mfp| peek_request(attempt, catalog, arrangement.export, ts, Arc::new(mfp));
+    let request = |mfp| peek_request(context, catalog, arrangement.export, ts, Arc::new(mfp));
     let request = if catalog.level >= PEEK_QUERIES_LEVEL {
         PeekRequest {
             query: Some(Arc::new(plan)),

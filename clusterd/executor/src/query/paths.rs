@@ -1,6 +1,7 @@
 //! The paths by which a query reads its relations, for EXPLAIN.
 
 use super::arranged::ArrangedInputs;
+use super::arranged::PeekContext;
 use super::relations::{GatewayRelations, ReadingSession};
 use super::{ANY_ANSWER, own_view};
 use batch_executor::Relations;
@@ -57,7 +58,7 @@ pub async fn estimated_paths(
     }
     let opened = tokio::select! {
         biased;
-        opened = ArrangedInputs::open(attempt, inputs, point.state.catalog(), point.ts) => opened.ok(),
+        opened = ArrangedInputs::open(PeekContext::of(attempt), inputs, point.state.catalog(), point.ts) => opened.ok(),
         () = attempt.adapter.host.clock.sleep(SNAPSHOTS_WITHIN) => None,
     };
     let arranged = opened.unwrap_or_else(|| ArrangedInputs::unopened(inputs));

@@ -1,5 +1,6 @@
 //! Reads the rows of a plan by its path: a lookup, a peek, the batch executor or a temporary dataflow.
 
+use super::arranged::PeekContext;
 use super::arranged::{ArrangementError, peek_request};
 use super::past::check_not_replaced;
 use super::run::{QueryRun, RunError};
@@ -212,7 +213,13 @@ impl PlanRead<'_> {
         let request = PeekRequest {
             keys: Some(keys),
             limit: finishing.wanted().filter(|_| finishing.order_by.is_empty()),
-            ..peek_request(attempt, point.state.catalog(), export, ts, mfp)
+            ..peek_request(
+                PeekContext::of(attempt),
+                point.state.catalog(),
+                export,
+                ts,
+                mfp,
+            )
         };
         let _waiting = attempt.activity().waiting(Wait::Peek(export));
         match attempt.adapter.clusters.peek(cluster, request).await {

@@ -4,6 +4,7 @@
 //! make a query short shows only when it runs. So a query is first tried with little work, and starts
 //! again in `block_in_place` if that is not enough.
 
+use super::arranged::PeekContext;
 use super::arranged::{ArrangedInputs, ArrangementError};
 use super::index_reads::IndexReads;
 use super::relations::{GatewayRelations, ReadingSession};
@@ -24,7 +25,7 @@ pub(super) const INLINE_ROWS: u64 = 10_000;
 /// Larger plans take too long to build.
 const INLINE_OPERATORS_MAX: usize = 64;
 /// The most times that a query waits for other nodes. Each page and each view of a join takes one.
-const FETCHES_MAX: usize = 64;
+pub(super) const FETCHES_MAX: usize = 64;
 
 /// A plan with all that it is run with.
 #[derive(Clone, Copy)]
@@ -50,7 +51,8 @@ impl QueryRun<'_> {
     /// `catalog` is that of the read point.
     pub async fn rows(&self, attempt: &Attempt<'_>, catalog: &Catalog) -> Result<Answer, RunError> {
         let ts = self.view.ts;
-        let arranged = ArrangedInputs::open(attempt, self.inputs, catalog, ts).await;
+        let arranged =
+            ArrangedInputs::open(PeekContext::of(attempt), self.inputs, catalog, ts).await;
         let mut arranged = arranged.map_err(RunError::InCluster)?;
         let (mut is_inline, mut _lease) = (self.may_be_short(), None);
         if let Some(rows) = cursor::open(self, attempt, &mut arranged, &mut is_inline) {
@@ -66,7 +68,7 @@ impl QueryRun<'_> {
             }
             // Several fetches may take longer than history is kept for a single statement.
             _lease = Some(attempt.adapter.leases.subscribe(ts));
-            let fetched = arranged.fetch(attempt, catalog, ts).await;
+            let fetched = arranged.fetch(PeekContext::of(attempt), catalog, ts).await;
             fetched.map_err(|failure| match failure.error.kind() {
                 ErrorKind::LimitExceeded => RunError::Network(failure.error),
                 _ => RunError::InCluster(failure),

@@ -1,14 +1,13 @@
 //! The dataflow of a subscription.
 
-use crate::prepare::compile::{ViewDefinitions, plan_check};
+use crate::prepare::compile::ViewDefinitions;
 use catalog::Catalog;
 use optimizer::optimize::{CatalogOracle, DataflowExec, ExportSpec, optimize_dataflow};
 use plan::{Dataflow, Mir};
 use repr::error::Result;
 use repr::{ClusterId, GlobalId, ShardId, Timestamp};
+use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
-use session::statement::values::StatementValues;
-use state::State;
 use std::collections::BTreeSet;
 
 /// The query of a subscription.
@@ -52,25 +51,17 @@ impl Planned {
 }
 
 impl Query {
-    /// Plans it for the statement that begins the subscription.
-    pub fn plan(self, values: &StatementValues<'_>, state: &State) -> Result<Planned> {
+    /// The query must read only tables and maintained views. `catalog` may be older than the node's.
+    pub fn plan(self, catalog: &Catalog, adapter: &Adapter) -> Result<Planned> {
+        let (state, built) = (
+            adapter.env.storage().view(),
+            adapter.clusters.built_indexes(),
+        );
         let shard_rows = |id| state.shard_rows(id);
-        self.plan_with(values.view.catalog, &|query| {
-            let definitions = ViewDefinitions::of(values, query.any_time);
-            let check = plan_check(values.cancel);
-            let mut oracle = CatalogOracle::new(values.view.catalog, &definitions);
-            (oracle.check, oracle.shard_rows) = (&check, &shard_rows);
-            oracle.built = Some(values.built);
-            query.optimize(oracle)
-        })
-    }
-
-    /// Plans it without a statement: it reads only tables and maintained views.
-    pub fn plan_later(self, catalog: &Catalog, built: &BTreeSet<GlobalId>) -> Result<Planned> {
         self.plan_with(catalog, &|query| {
             let definitions = ViewDefinitions::maintained(query.any_time);
             let mut oracle = CatalogOracle::new(catalog, &definitions);
-            oracle.built = Some(built);
+            (oracle.built, oracle.shard_rows) = (Some(&built.indexes), &shard_rows);
             query.optimize(oracle)
         })
     }
@@ -93,7 +84,8 @@ impl Query {
         let constant_since = created.max();
         // Each round replaces constant arrangements by their definitions, which may read others.
         while !is_done {
-            self.forget_constraints();
+            forget_constraints(&mut self.mir);
+            self.any_time = true;
             self.skipped.extend(imports);
             let exec = optimize(&self)?;
             if !is_constant(&exec.dataflow, catalog) {
@@ -117,17 +109,16 @@ impl Query {
         let mir = self.mir.clone();
         optimize_dataflow(&name, mir, &self.export, &oracle, self.cluster)
     }
+}
 
-    /// Takes NOT NULL and keys from the relations of the query and of its views.
-    pub(super) fn forget_constraints(&mut self) {
-        self.mir.visit_mut_post(&mut |node| {
-            if let Mir::Get { types, keys, .. } = node {
-                types.iter_mut().for_each(|ty| ty.nullable = true);
-                keys.clear();
-            }
-        });
-        self.any_time = true;
-    }
+/// Takes NOT NULL and keys from the relations of a query.
+pub(super) fn forget_constraints(query: &mut Mir) {
+    query.visit_mut_post(&mut |node| {
+        if let Mir::Get { types, keys, .. } = node {
+            types.iter_mut().for_each(|ty| ty.nullable = true);
+            keys.clear();
+        }
+    });
 }
 
 /// Whether a dataflow reads no table, neither itself nor through the arrangements that it imports.

@@ -1,24 +1,30 @@
 //! Decides whether a subscriber's rows are still those of its statement.
 //!
-//! The changes after a time fit only rows that were computed in the same way. The *fingerprint*
-//! hashes the columns, and the query with its views, functions, parameters, settings and values
+//! The changes after a time fit only rows that were computed in the same way. The *identity*
+//! hashes the role, the columns, and the query with its views, functions, parameters, settings and values
 //! such as `now()` written out. It does not depend on indexes, constraints or the node.
 //! Materialized views of the subscription's CLUSTER stay as they are: their history has the
 //! difference of a replacement, or else begins after it.
+//!
+//! A token has a [`Fingerprint`] of the identity, which only a node can make. So a client cannot use a
+//! token to read times before it subscribed, which a policy may forbid.
 
 use crate::prepare::compile::{ViewDefinitions, plan_check};
+use hmac::{Hmac, KeyInit, Mac};
 use optimizer::optimize::CatalogOracle;
 use optimizer::transform::inline_views::{KeepViews, inline_views};
 use plan::Mir;
 use planner::mir::bind_settings;
-use planner::plans::ResumeToken;
+use planner::plans::{Fingerprint, ResumeToken};
 use repr::codec::encode;
 use repr::error::Result;
-use repr::{RelationDesc, SqlError};
+use repr::{RelationDesc, SqlError, Timestamp};
 use session::adapter::Adapter;
+use session::adapter::subscriptions::{Digest, digest};
 use session::settings::Settings;
 use session::statement::values::StatementValues;
-use xxhash_rust::xxh3::xxh3_64;
+use sha2::Sha256;
+use state::State;
 
 /// The settings that decide the text of values. A client finds retracted rows by their text.
 const OUTPUT_SETTINGS: [&str; 5] = [
@@ -30,12 +36,12 @@ const OUTPUT_SETTINGS: [&str; 5] = [
 ];
 
 /// `query` relies on no constraint, and has the statement's values and parameters.
-pub(super) fn fingerprint(
+pub(super) fn identity(
     query: &Mir,
     desc: &RelationDesc,
     settings: &Settings,
     values: &StatementValues<'_>,
-) -> Result<u64> {
+) -> Result<Digest> {
     let (catalog, cluster) = (values.view.catalog, values.view.cluster(None)?.id);
     let (definitions, check) = (ViewDefinitions::of(values, true), plan_check(values.cancel));
     let mut oracle = CatalogOracle::new(catalog, &definitions);
@@ -50,14 +56,40 @@ pub(super) fn fingerprint(
         inline_views(query.clone(), &oracle, keep)
     })?;
     bind_settings(&mut query, &values.view.eval.format);
-    Ok(xxh3_64(&encode(
-        0,
-        &(
-            &query,
-            &desc.names,
-            OUTPUT_SETTINGS.map(|name| settings.known(name)),
+    Ok(identity_of(digest(&query), desc, settings))
+}
+
+/// `rows` identifies the rows of the query.
+pub(super) fn identity_of(rows: Digest, desc: &RelationDesc, settings: &Settings) -> Digest {
+    digest(&(
+        rows,
+        &desc.names,
+        settings.role(),
+        OUTPUT_SETTINGS.map(|name| settings.known(name)),
+    ))
+}
+
+/// For a subscriber that gets all changes from `since` on.
+pub(super) fn fingerprint(state: &State, identity: Digest, since: Timestamp) -> Fingerprint {
+    let mut mac = Hmac::<Sha256>::new_from_slice(state.members().shared_secret())
+        .expect("HMAC takes keys of any length");
+    mac.update(&encode(0, &("subscription", identity, since)));
+    Fingerprint {
+        since,
+        tag: u64::from_be_bytes(
+            *mac.finalize()
+                .into_bytes()
+                .first_chunk()
+                .expect("it has 32 bytes"),
         ),
-    )))
+    }
+}
+
+/// Whether a node has issued the token for this identity.
+pub(super) fn is_genuine(state: &State, identity: Digest, token: ResumeToken) -> bool {
+    token.fingerprint.is_some_and(|shown| {
+        shown.since <= token.time && shown == fingerprint(state, identity, shown.since)
+    })
 }
 
 /// # Errors
@@ -65,9 +97,11 @@ pub(super) fn fingerprint(
 pub(super) async fn check(
     adapter: &Adapter,
     token: ResumeToken,
-    fingerprint: Option<u64>,
+    identity: Option<Digest>,
 ) -> Result<()> {
-    let reason = if token.fingerprint.is_some() && token.fingerprint != fingerprint {
+    let is_genuine =
+        identity.is_some_and(|identity| is_genuine(&adapter.env.storage().view(), identity, token));
+    let reason = if token.fingerprint.is_some() && !is_genuine {
         "its definition, or a value such as now(), has changed"
     } else if token.time > adapter.read_points.join().await?.ts {
         "the token is from another environment"

@@ -6,11 +6,11 @@
 //! definition is needed: it reads the arrangement that the view had at that time, in the view's
 //! CLUSTER.
 
-use super::query::{Query, is_constant};
+use super::definition::{Definition, Interval};
+use super::query::forget_constraints;
 use crate::prepare::compile::{ViewDefinitions, plan_check};
 use catalog::{Catalog, Item, ItemKind, Plan};
-use controller::desired::name_imports;
-use optimizer::optimize::{CatalogOracle, ExportSpec, bind_dataflow_settings};
+use optimizer::optimize::CatalogOracle;
 use optimizer::transform::inline_views::{KeepViews, inline_views};
 use plan::lir::{Export, ExportKind, IndexImport, Node};
 use plan::mir::Id;
@@ -32,7 +32,7 @@ use std::sync::Arc;
 /// The parts of its statement that a subscription keeps in order to plan again.
 pub(super) struct Stages {
     pub adapter: Arc<Adapter>,
-    /// An error if it reads no materialized view, or cannot follow one.
+    /// An error if it cannot be planned without the constraints of its materialized views.
     pub query: Result<KeptQuery>,
     /// The materialized view, if the query is only its name.
     pub view: Option<GlobalId>,
@@ -112,48 +112,25 @@ impl SubscriptionReplanner for Stages {
     fn plan(&self, state: &State, at: Timestamp) -> Result<Stage> {
         let catalog = state.catalog();
         let query = self.query.as_ref().map_err(SqlError::clone)?;
-        let mut mir = query.for_catalog(catalog)?;
-        let named = mir.depends_on();
+        let named = query.for_catalog(catalog)?.depends_on();
         let is_newer = |item: &Item| item.plan().is_some_and(|plan| plan.as_of > at);
-        let inputs = catalog.with_inputs(named.clone());
+        let inputs = catalog.with_inputs(named);
         if let Some(changed) = inputs.into_iter().find(|item| is_newer(item)) {
             let stage = self.of_arrangement(catalog, at, true)?;
             return stage.ok_or_else(|| definition_changed(changed));
         }
-        check_types(&mir, catalog)?;
-        add_new_columns(&mut mir, catalog);
         let newer = catalog.items.maintained().filter(|item| is_newer(item));
-        let mut query = Query {
-            mir,
-            export: ExportSpec::Subscribe {
-                id: self.adapter.transient_id(),
-                types: self.nullable_types(),
-                with_snapshot: true,
-            },
-            cluster: self.cluster,
-            skipped: newer
-                .map(|item| item.id)
-                .chain(state.indexes_without(at))
-                .collect(),
-            any_time: true,
-            is_past: false,
+        let skipped = newer
+            .map(|item| item.id)
+            .chain(state.indexes_without(at))
+            .collect();
+        let interval = Interval {
+            as_of: at,
+            with_snapshot: true,
+            up_to: self.up_to,
         };
-        query.forget_constraints();
-        let built = self.adapter.clusters.built_indexes();
-        let mut dataflow = query.plan_later(catalog, &built.indexes)?.exec.dataflow;
-        let is_constant = is_constant(&dataflow, catalog);
-        bind_dataflow_settings(&mut dataflow, &self.format);
-        let is_plain = self.view.is_some();
-        let dependencies = SubscriptionDependencies::new(named, is_plain, &dataflow, at, catalog);
-        name_imports(&mut dataflow, |item| catalog.dataflow_of(item));
-        (dataflow.as_of, dataflow.until) = (Some(at), self.up_to);
-        Ok(Stage {
-            cluster: self.cluster,
-            dataflow,
-            catalog_version: catalog.version,
-            dependencies,
-            is_constant,
-        })
+        self.definition(catalog)?
+            .stage(&self.adapter, interval, skipped)
     }
 
     fn difference(
@@ -207,6 +184,28 @@ struct ArrangementRead<'a> {
 }
 
 impl Stages {
+    /// The query over the relations as they are in a later catalog.
+    pub fn definition(&self, catalog: &Arc<Catalog>) -> Result<Definition> {
+        let mut query = self
+            .query
+            .as_ref()
+            .map_err(SqlError::clone)?
+            .for_catalog(catalog)?;
+        check_types(&query, catalog)?;
+        add_new_columns(&mut query, catalog);
+        forget_constraints(&mut query);
+        Ok(Definition {
+            named: query.depends_on(),
+            query: Arc::new(query),
+            catalog: Arc::clone(catalog),
+            is_plain: self.view.is_some(),
+            any_time: true,
+            types: self.nullable_types(),
+            cluster: self.cluster,
+            format: self.format,
+        })
+    }
+
     /// The stage that reads the arrangement which the view had at `as_of`. `None` for any other
     /// query, or if it cannot be read.
     pub fn of_arrangement(

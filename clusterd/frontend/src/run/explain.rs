@@ -108,6 +108,11 @@ fn explain_statement(
         return explain_with(attempt, explain, with, point);
     }
     let mut text = explain_plan(attempt, explain, point)?;
+    if let Plan::Query(QueryPlan::Subscribe(plan)) = &*explain.target
+        && explain.stage == ExplainStage::Optimized
+    {
+        text += &executor::subscribe::explain(attempt, plan, point)?;
+    }
     if let Plan::Write(WritePlan::Insert(insert)) = &*explain.target
         && let Some(conflict) = &insert.on_conflict
     {

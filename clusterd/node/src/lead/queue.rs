@@ -18,14 +18,20 @@ struct Limits {
     first_bytes: usize,
     /// For later changes.
     bytes: usize,
+    /// For all queues of the node. A queue may hold as much as is left of this, so the longest ones
+    /// end first.
+    node_bytes: usize,
 }
 
 const LIMITS: Limits = Limits {
     first_bytes: 1 << 30,
     bytes: 256 << 20,
+    node_bytes: usize::MAX,
 };
+/// A queue may always hold this much, so that slow clients do not end the fast ones.
+const GUARANTEED_BYTES: usize = 64 << 10;
 
-/// The sending side, held by the lead.
+/// The sending side.
 pub struct SubscribeQueue(Arc<Queue>);
 
 /// The receiving side.
@@ -65,6 +71,17 @@ impl Waiting {
             None => (0, self.limits.first_bytes),
             Some(first) => (self.bytes - first, self.limits.bytes),
         };
+        let left = self
+            .limits
+            .node_bytes
+            .saturating_sub(self.total.get() as usize)
+            .max(GUARANTEED_BYTES);
+        if waits > left {
+            self.overflowed = true;
+            self.count(0);
+            self.batches = [Err(too_slow(false, left).into())].into();
+            return;
+        }
         if waits + bytes > bytes_max {
             self.overflowed = true;
             let slow = too_slow(self.first_bytes.is_none(), bytes_max);
@@ -127,6 +144,14 @@ impl SubscribeQueue {
         SubscribeQueue::within(LIMITS)
     }
 
+    /// The queue in front of a client. It also ends if all queues of the node approach `node_bytes`.
+    pub fn for_client(node_bytes: usize) -> (SubscribeQueue, Receiver) {
+        SubscribeQueue::within(Limits {
+            node_bytes,
+            ..LIMITS
+        })
+    }
+
     fn within(limits: Limits) -> (SubscribeQueue, Receiver) {
         let waiting = Waiting {
             limits,
@@ -150,6 +175,10 @@ impl SubscribeQueue {
     pub fn push(&self, batch: SubscribeBatch) {
         self.0.waiting.lock().push(batch);
         self.0.pushed.notify_one();
+    }
+
+    pub fn has_overflowed(&self) -> bool {
+        self.0.waiting.lock().overflowed
     }
 
     pub fn fail(&self, error: LeaderError) {
@@ -178,11 +207,6 @@ impl Receiver {
             }
             self.0.pushed.notified().await;
         }
-    }
-
-    /// Whether the queue is empty.
-    pub fn is_idle(&self) -> bool {
-        self.0.waiting.lock().batches.is_empty()
     }
 }
 
@@ -232,7 +256,7 @@ mod tests {
         let change = next().expect("no error");
         assert_eq!((change.lower, change.upper), (500, Some(1000)));
         assert_eq!(change.updates.expect("rows").len(), 1);
-        assert!(receiver.is_idle());
+        assert!(receiver.0.waiting.lock().batches.is_empty());
     }
 
     #[test]
@@ -241,6 +265,7 @@ mod tests {
         let (queue, mut receiver) = SubscribeQueue::within(Limits {
             first_bytes: 10 * PIECE,
             bytes: 4 * PIECE,
+            ..LIMITS
         });
         let mut first = batch(0, PIECE);
         let row = first.updates.as_ref().expect("rows")[0].clone();

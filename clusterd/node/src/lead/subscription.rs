@@ -16,7 +16,7 @@ use plan::lir::ExportKind;
 use protocol::cluster::{self, SubscribeCall, SubscribeMessage};
 use protocol::{Kind, Lane, SubscribeBatch};
 use repr::error::Result;
-use repr::{NodeId, SqlError, SqlState, Timestamp};
+use repr::{NodeId, SqlError, SqlState};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -100,21 +100,6 @@ impl SubscribeHandle {
                     self.source = None
                 }
             }
-        }
-    }
-
-    /// The time at which another leader would have to read the inputs to continue after the last
-    /// batch.
-    pub fn needed_from(&self) -> Timestamp {
-        self.seen.needed_from()
-    }
-
-    /// Whether no batch is waiting.
-    pub fn is_idle(&self) -> bool {
-        match &self.source {
-            Some(Source::Here { batches, .. }) => batches.is_idle(),
-            Some(Source::Elsewhere { batches, .. }) => batches.is_empty(),
-            None => true,
         }
     }
 

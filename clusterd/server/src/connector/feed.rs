@@ -344,6 +344,8 @@ fn statement(
     let settings = [
         ("cluster", catalog.clusters.get(&sink.cluster)?.name.clone()),
         ("application_name", format!("sink {}", item.name)),
+        // The work of a sink belongs into its CLUSTER.
+        ("clusterd.execution", "dataflow".to_owned()),
     ];
     let start = SessionStart {
         user: catalog.role(item.owner)?.name.clone(),

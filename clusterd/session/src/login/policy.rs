@@ -12,6 +12,7 @@
 //! insecure.
 
 use crate::adapter::SessionStart;
+use catalog::logins::JwtOptions;
 use catalog::logins::{ClientOrigin, LoginRule, Method};
 use catalog::{Catalog, DEFAULT_ROLE};
 use config::Config;
@@ -34,13 +35,17 @@ pub enum AuthRequirement {
     Trusted,
     /// The role's password, or over HTTP one of its tokens.
     Password,
+    /// A token that the rule with this number accepts.
+    Jwt(u32),
     Refused(Refusal),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// The client does not have what the rule with this number asks for.
-    Rule(u32, Method),
+    Rule(u32),
+    /// No rule of the token's issuer matches the connection.
+    NoJwtRule,
     NoTls,
 }
 
@@ -69,25 +74,21 @@ impl Policy {
         }
         let is_peer = account.is_some_and(|account| account.name.as_ref() == Some(&start.user));
         let is_certified = start.certified.as_ref() == Some(&start.user);
-        let roles = role.map(|role| catalog.access.roles_of(role));
-        let matches = |rule: &LoginRule| {
-            let is_member = |of| roles.as_ref().is_some_and(|roles| roles.contains(&of));
-            fits_connection(rule, start)
-                && rule.role.is_none_or(is_member)
-                && rule.database.is_none_or(|id| database == Some(id))
-        };
-        let lacks_tls = !(self.insecure || start.encrypted || start.is_local());
-        match catalog.logins.rules.iter().find(|(_, rule)| matches(rule)) {
+        let lacks_tls = self.lacks_tls(start);
+        match matching_rules(catalog, start, database).next() {
             Some((number, rule)) => match rule.method {
-                Method::Trust | Method::Password if lacks_tls && rule.encrypted.is_none() => {
+                Method::Trust | Method::Password | Method::Jwt(_)
+                    if lacks_tls && rule.encrypted.is_none() =>
+                {
                     AuthRequirement::Refused(Refusal::NoTls)
                 }
                 Method::Trust => AuthRequirement::Nothing,
                 Method::Password => AuthRequirement::Password,
+                Method::Jwt(_) => AuthRequirement::Jwt(*number),
                 Method::Peer if is_peer => AuthRequirement::Nothing,
                 Method::Certificate if is_certified => AuthRequirement::Nothing,
                 Method::Peer | Method::Certificate | Method::Reject => {
-                    AuthRequirement::Refused(Refusal::Rule(*number, rule.method))
+                    AuthRequirement::Refused(Refusal::Rule(*number))
                 }
             },
             None if is_peer || is_certified => AuthRequirement::Nothing,
@@ -95,6 +96,32 @@ impl Policy {
             None if self.trusts(catalog, role) => AuthRequirement::Trusted,
             None => AuthRequirement::Password,
         }
+    }
+
+    /// The same for a client with a verified token. The rules for other issuers are passed over.
+    pub fn demand_of_jwt(
+        &self,
+        catalog: &Catalog,
+        start: &SessionStart,
+        database: Option<DatabaseId>,
+        options: &JwtOptions,
+    ) -> AuthRequirement {
+        match matching_rules(catalog, start, database)
+            .find(|(_, rule)| rule.jwt().is_none_or(|own| **own == *options))
+        {
+            Some((number, rule)) if rule.jwt().is_none() => {
+                AuthRequirement::Refused(Refusal::Rule(*number))
+            }
+            Some((_, rule)) if self.lacks_tls(start) && rule.encrypted.is_none() => {
+                AuthRequirement::Refused(Refusal::NoTls)
+            }
+            Some((number, _)) => AuthRequirement::Jwt(*number),
+            None => AuthRequirement::Refused(Refusal::NoJwtRule),
+        }
+    }
+
+    fn lacks_tls(&self, start: &SessionStart) -> bool {
+        !(self.insecure || start.encrypted || start.is_local())
     }
 
     /// Whether clients of a role are believed where no rule matches. A node on loopback believes
@@ -118,7 +145,10 @@ impl Policy {
     pub fn refuses_anyway(&self, catalog: &Catalog, start: &SessionStart) -> Option<Refusal> {
         let refusal = |database| match self.demand(catalog, start, database) {
             AuthRequirement::Refused(refusal) => Some(refusal),
-            AuthRequirement::Nothing | AuthRequirement::Trusted | AuthRequirement::Password => None,
+            AuthRequirement::Nothing
+            | AuthRequirement::Trusted
+            | AuthRequirement::Password
+            | AuthRequirement::Jwt(_) => None,
         };
         let mut named = catalog
             .logins
@@ -127,6 +157,24 @@ impl Policy {
             .filter_map(|rule| rule.database);
         refusal(None).filter(|_| named.all(|id| refusal(Some(id)).is_some()))
     }
+}
+
+/// In the order of their numbers. A JWT rule does not match a role that no token can give.
+fn matching_rules<'a>(
+    catalog: &'a Catalog,
+    start: &'a SessionStart,
+    database: Option<DatabaseId>,
+) -> impl Iterator<Item = (&'a u32, &'a LoginRule)> {
+    let role = catalog.role_by_name(&start.user).map(|role| role.id);
+    let roles = role
+        .map(|role| catalog.access.roles_of(role))
+        .unwrap_or_default();
+    catalog.logins.rules.iter().filter(move |(_, rule)| {
+        fits_connection(rule, start)
+            && rule.role.is_none_or(|of| roles.contains(&of))
+            && rule.database.is_none_or(|id| database == Some(id))
+            && (rule.jwt().is_none() || role.is_some_and(|role| catalog.may_log_in_by_jwt(role)))
+    })
 }
 
 fn fits_connection(rule: &LoginRule, start: &SessionStart) -> bool {

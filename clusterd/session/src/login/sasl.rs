@@ -1,5 +1,6 @@
 //! The messages by which a client of the Postgres protocol proves that it knows a password.
 
+use super::jwt::TOKEN_BYTES_MAX;
 use super::scram::{self, Exchange, ScramError};
 use super::{Login, Proof};
 use crate::adapter::{Adapter, SessionStart};
@@ -9,6 +10,7 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// Codes of the server's Authentication messages.
+const CLEARTEXT_PASSWORD: i32 = 3;
 const SASL: i32 = 10;
 const SASL_CONTINUE: i32 = 11;
 const SASL_FINAL: i32 = 12;
@@ -35,7 +37,7 @@ impl Adapter {
         }
         mechanisms.push(0);
         send_auth_message(stream, SASL, &mechanisms).await?;
-        let first = recv_sasl_response(stream).await?;
+        let first = recv_response(stream, MESSAGE_BYTES_MAX).await?;
         let Some((mechanism, first)) = first.as_deref().and_then(initial_response) else {
             return Ok(Err(self.violation(start, "expected SASLInitialResponse")));
         };
@@ -46,7 +48,7 @@ impl Adapter {
             Err(refused) => return Ok(Err(self.scram_refusal(refused, login, start))),
         };
         send_auth_message(stream, SASL_CONTINUE, answer.as_bytes()).await?;
-        let Some(last) = recv_sasl_response(stream).await? else {
+        let Some(last) = recv_response(stream, MESSAGE_BYTES_MAX).await? else {
             return Ok(Err(self.violation(start, "expected SASLResponse")));
         };
         if let Err(error) = self.failures.turn(start.source(), &start.user).await {
@@ -61,6 +63,32 @@ impl Adapter {
             }
             Err(refused) => Ok(Err(self.scram_refusal(refused, login, start))),
         }
+    }
+
+    /// Asks the client for a JWT, which it sends as a password in clear text. The token decides the role.
+    pub async fn ask_for_jwt(
+        &self,
+        login: &mut Login,
+        start: &mut SessionStart,
+        stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    ) -> io::Result<Result<()>> {
+        send_auth_message(stream, CLEARTEXT_PASSWORD, &[]).await?;
+        // The message also has its length and a terminator.
+        let Some(body) = recv_response(stream, TOKEN_BYTES_MAX + 5).await? else {
+            return Ok(Err(self.violation(
+                start,
+                &format!("expected a token of at most {TOKEN_BYTES_MAX} bytes as the password"),
+            )));
+        };
+        let checked = self
+            .check_jwt(
+                login,
+                start,
+                String::from_utf8_lossy(&body).trim_end_matches('\0'),
+            )
+            .await;
+        // The rule must also match the token's role.
+        Ok(checked.and_then(|()| self.needs_password(login, start).map(drop)))
     }
 
     fn scram_refusal(&self, refused: ScramError, login: &Login, start: &SessionStart) -> SqlError {
@@ -106,11 +134,14 @@ async fn send_auth_message(
     stream.flush().await
 }
 
-/// The body of the client's next message. `None` if that is no SASL response.
-async fn recv_sasl_response(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Vec<u8>>> {
+/// The body of the client's next message. `None` if that is no answer to an Authentication message.
+async fn recv_response(
+    stream: &mut (impl AsyncRead + Unpin),
+    bytes_max: usize,
+) -> io::Result<Option<Vec<u8>>> {
     let kind = stream.read_u8().await?;
     let length = stream.read_u32().await? as usize;
-    if !(4..=MESSAGE_BYTES_MAX).contains(&length) {
+    if !(4..=bytes_max).contains(&length) {
         return Ok(None);
     }
     // Also of another message: closing a connection with unread bytes may discard the answer.

@@ -7,7 +7,9 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use catalog::logins::TokenHash;
 use host::Rng;
+use repr::{SqlError, SqlState};
 use sha2::{Digest, Sha256};
+use syntax::ast::Password;
 
 /// Tells tokens from those of other systems, which a proxy may pass on.
 const PREFIX: &str = "clusterd_";
@@ -21,8 +23,24 @@ pub fn generate(rng: &dyn Rng) -> (String, TokenHash) {
     (token, hash)
 }
 
-/// The stored hash of a token. `None` if the token lacks clusterd's prefix.
-pub fn hash_of(token: &str) -> Option<TokenHash> {
-    let is_ours = token.starts_with(PREFIX);
-    is_ours.then(|| Sha256::digest(token).into())
+/// A token that a client has shown.
+#[derive(Clone, Debug)]
+pub enum Bearer {
+    /// The hash of an access token.
+    Access(TokenHash),
+    Jwt(Password),
+}
+
+impl Bearer {
+    /// `None` if the text has the form of neither kind.
+    pub fn of(text: &str) -> Option<Bearer> {
+        if text.starts_with(PREFIX) {
+            return Some(Bearer::Access(Sha256::digest(text).into()));
+        }
+        (text.matches('.').count() == 2).then(|| Bearer::Jwt(Password(text.to_owned())))
+    }
+}
+
+pub fn invalid_token() -> SqlError {
+    SqlError::fatal(SqlState::INVALID_PASSWORD, "invalid access token")
 }

@@ -5,13 +5,16 @@ pub mod dependencies;
 pub mod difference;
 pub mod switch;
 
+use crate::adapter::Adapter;
+use crate::registry::CancelHandle;
+use crate::rights::Admission;
 use crate::statement::scan::TableScan;
-use changes::Changes;
+use crate::task::OwnedTask;
 use futures::FutureExt;
-use futures::future::{BoxFuture, Shared};
-use host::{Clock, TaskHandle};
-use node::lead::Rows;
-use planner::plans::ResumeToken;
+use node::lead::{LeaderError, SubscribeReceiver};
+use parking_lot::Mutex;
+use plan::memory::Reservation;
+use planner::plans::{Envelope, Fingerprint, ResumeToken, SubscribePlan};
 use protocol::SubscribeBatch;
 use repr::error::Result;
 use repr::{Datum, Diff, RelationDesc, Row, RowPacker, SqlError, Timestamp};
@@ -28,50 +31,66 @@ const TIMES_PER_TURN: usize = 64;
 /// in memory before it is sent.
 const FETCH_BYTES_MAX: usize = 64 << 20;
 
-/// A running SUBSCRIBE. Dropping it ends its dataflow.
-///
-/// The initial rows are either read directly from where they are stored (see `start`), or they are
-/// the first batch of the dataflow.
+/// The rights of a subscription. Its task renews them, and they are checked before rows leave.
+pub type SharedAdmission = Arc<Mutex<Admission>>;
+
+/// A running SUBSCRIBE. A task computes its changes whether the client reads or not, and queues them.
 pub struct Subscription {
-    /// The remaining initial rows, unless the dataflow sends them.
-    pub start: Option<Start>,
-    /// The timestamp of the initial rows.
-    pub as_of: Timestamp,
-    /// When the dataflow begins: `as_of`, or a later time with the same rows.
-    pub begin: Timestamp,
-    /// The rest of the batch that is being returned.
-    pub batch: Option<Batch>,
-    /// The source of changes. `None` if there cannot be any.
-    pub changes: Option<Changes>,
     pub desc: Arc<RelationDesc>,
-    /// See [`planner::plans::SubscribePlan::order_by`].
+    /// See [`SubscribePlan::order_by`].
     pub order_by: Vec<plan::mir::ColumnOrder>,
+    adapter: Arc<Adapter>,
+    /// The remaining initial rows, unless they come through the queue.
+    start: Option<Start>,
+    /// The timestamp of the initial rows.
+    as_of: Timestamp,
     /// UP TO: changes at this time or later are not returned.
-    pub up_to: Option<Timestamp>,
-    pub clock: Arc<dyn Clock>,
+    up_to: Option<Timestamp>,
+    /// The rest of the batch that is being returned.
+    batch: Option<Batch>,
+    /// `None` if there cannot be any changes.
+    producer: Option<Producer>,
     /// The next rows to return, and their size.
-    pub ready: VecDeque<Row>,
-    pub ready_bytes: usize,
-    pub ended: bool,
-    /// The error that has ended the subscription, once it is known which view holds it.
-    pub failed: Option<Shared<BoxFuture<'static, SqlError>>>,
-    pub shape: Shape,
+    ready: VecDeque<Row>,
+    ready_bytes: usize,
+    ended: bool,
+    failed: Option<SqlError>,
+    shape: Shape,
+}
+
+/// The task of a subscription, and its output.
+pub struct Producer {
+    /// Closed without a value if all rows come through the queue.
+    pub start: Option<oneshot::Receiver<Start>>,
+    pub queue: SubscribeReceiver,
+    pub admission: SharedAdmission,
+    /// Interrupts the task while it computes.
+    pub cancel: Arc<CancelHandle>,
+    pub task: OwnedTask<()>,
+}
+
+impl Drop for Producer {
+    fn drop(&mut self) {
+        self.cancel.hang_up();
+    }
 }
 
 /// A batch of changes that has arrived.
-pub struct Batch {
-    pub updates: std::vec::IntoIter<(Timestamp, Row, Diff)>,
-    pub upper: Option<Timestamp>,
+struct Batch {
+    updates: std::vec::IntoIter<(Timestamp, Row, Diff)>,
+    upper: Option<Timestamp>,
 }
 
 /// The format of the returned rows.
-pub struct Shape {
-    pub progress: bool,
+struct Shape {
+    progress: bool,
+    /// Otherwise the rows begin with their `mz_state`.
+    has_diffs: bool,
     /// Set for a resumable subscription, whose rows end with a token.
-    pub fingerprint: Option<u64>,
+    fingerprint: Option<Fingerprint>,
     /// Number of columns of the query.
-    pub arity: usize,
-    pub packer: RowPacker,
+    arity: usize,
+    packer: RowPacker,
 }
 
 impl Shape {
@@ -80,7 +99,9 @@ impl Shape {
         if self.progress {
             self.packer.push(Datum::Bool(false));
         }
-        self.packer.push(Datum::Int64(diff));
+        if self.has_diffs {
+            self.packer.push(Datum::Int64(diff));
+        }
         self.packer.extend_row(row.as_ref());
         self.finish(None)
     }
@@ -106,6 +127,40 @@ impl Shape {
 }
 
 impl Subscription {
+    pub fn new(
+        adapter: &Arc<Adapter>,
+        plan: &SubscribePlan,
+        (as_of, up_to): (Timestamp, Option<Timestamp>),
+        fingerprint: Option<Fingerprint>,
+        producer: Option<Producer>,
+    ) -> Subscription {
+        let has_diffs = !matches!(plan.envelope, Some(Envelope::Upsert { .. }));
+        Subscription {
+            desc: Arc::new(plan.output_desc()),
+            order_by: plan.order_by.clone(),
+            adapter: Arc::clone(adapter),
+            start: None,
+            as_of,
+            up_to,
+            batch: producer.is_none().then(|| Batch {
+                updates: vec![].into_iter(),
+                upper: up_to,
+            }),
+            producer,
+            ready: VecDeque::new(),
+            ready_bytes: 0,
+            ended: false,
+            failed: None,
+            shape: Shape {
+                progress: plan.progress,
+                has_diffs,
+                fingerprint,
+                arity: plan.desc.arity(),
+                packer: RowPacker::new(),
+            },
+        }
+    }
+
     /// Returns the next row, or `None` at the end of the subscription. Cancel-safe.
     pub async fn next(&mut self) -> Result<Option<Row>> {
         loop {
@@ -153,7 +208,7 @@ impl Subscription {
         let gathered = match timeout {
             None => self.gather(max, false).await,
             Some(limit) => {
-                let late = self.clock.sleep(limit);
+                let late = self.adapter.host.clock.sleep(limit);
                 tokio::select! {
                     biased;
                     gathered = self.gather(max, true) => gathered,
@@ -196,25 +251,11 @@ impl Subscription {
     /// it, and again by each later call.
     async fn make_ready(&mut self) -> Result<()> {
         if let Some(error) = &self.failed {
-            return Err(error.clone().await);
+            return Err(error.clone());
         }
-        let made = if let Some(start) = &mut self.start {
-            match start.wait().await {
-                Ok(()) => self.read_start(),
-                Err(error) => Err(error),
-            }
-        } else if self.batch.is_some() {
-            self.read_batch();
-            Ok(())
-        } else {
-            self.receive().await
-        };
-        if let Err(error) = made {
-            let error = match &self.changes {
-                Some(changes) => changes.with_view_name(error),
-                None => std::future::ready(error).boxed(),
-            };
-            return Err(self.failed.insert(error.shared()).clone().await);
+        if let Err(error) = self.read().await {
+            self.producer = None;
+            return Err(self.failed.insert(error).clone());
         }
         // Yield, because a filter may drop most rows of a table.
         if self.start.is_some() && self.ready.is_empty() {
@@ -228,8 +269,22 @@ impl Subscription {
         self.ready.push_back(row);
     }
 
-    fn read_start(&mut self) -> Result<()> {
+    async fn read(&mut self) -> Result<()> {
+        if self.start.is_none() && self.batch.is_none() {
+            self.receive().await?;
+        }
+        if let Some(producer) = self
+            .producer
+            .as_ref()
+            .filter(|_| !fault_injection::is("h126"))
+        {
+            producer
+                .admission
+                .lock()
+                .check(self.adapter.env.storage().view().catalog())?;
+        }
         let Some(mut start) = self.start.take() else {
+            self.read_batch();
             return Ok(());
         };
         let more = start.read(ROWS_AT_A_TIME, |row, diff| {
@@ -237,23 +292,30 @@ impl Subscription {
             self.push(change);
         })?;
         self.start = more.then_some(start);
-        match &mut self.changes {
-            Some(changes) => changes.take_early(),
-            None => Ok(()),
-        }
+        Ok(())
     }
 
+    /// Waits for the initial rows or the next batch.
     async fn receive(&mut self) -> Result<()> {
-        let Some(changes) = &mut self.changes else {
+        let Some(producer) = &mut self.producer else {
             self.ended = true;
             return Ok(());
         };
-        let SubscribeBatch { updates, upper, .. } = changes.next().await?;
+        if let Some(start) = &mut producer.start {
+            (self.start, producer.start) = (start.await.ok(), None);
+            return Ok(());
+        }
+        let SubscribeBatch { updates, upper, .. } = match producer.queue.next().await {
+            Some(Ok(batch)) => batch,
+            Some(Err(LeaderError::Sql(error))) => return Err(error),
+            Some(Err(LeaderError::NotLeader(_) | LeaderError::NoAnswer)) | None => {
+                return Err(SqlError::shutdown());
+            }
+        };
         self.batch = Some(Batch {
             updates: updates?.into_iter(),
             upper,
         });
-        self.read_batch();
         Ok(())
     }
 
@@ -262,7 +324,6 @@ impl Subscription {
             return;
         };
         for (time, row, diff) in batch.updates.by_ref().take(ROWS_AT_A_TIME) {
-            let time = if time == self.begin { self.as_of } else { time };
             if self.up_to.is_none_or(|up_to| time < up_to) {
                 let change = self.shape.change(time, diff, &row);
                 self.push(change);
@@ -290,50 +351,23 @@ impl Subscription {
 /// The remaining initial rows.
 pub enum Start {
     Scanned(Box<TableScan>),
-    Asked(PendingPeek),
-    Gathered(std::vec::IntoIter<(Row, Diff)>),
-}
-
-/// A peek that is running in the background.
-pub struct PendingPeek {
-    pub rows: oneshot::Receiver<Result<Rows>>,
-    pub task: TaskHandle,
-}
-
-impl Drop for PendingPeek {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
+    Gathered(std::vec::IntoIter<(Row, Diff)>, Option<Reservation>),
 }
 
 impl Start {
-    /// Waits until rows can be read. Cancel-safe.
-    ///
-    /// # Errors
-    /// If the peek fails.
-    pub async fn wait(&mut self) -> Result<()> {
-        if let Start::Asked(asked) = self {
-            let rows = (&mut asked.rows).await;
-            let rows = rows.unwrap_or_else(|_| Err(SqlError::shutdown()))?;
-            *self = Start::Gathered(rows.into_iter());
-        }
-        Ok(())
-    }
-
     /// Filters and projects the next `rows_max` stored rows and passes them to `take`. Returns
     /// false if there are no more.
     ///
     /// # Errors
     /// If a row cannot be computed.
-    pub fn read(
+    fn read(
         &mut self,
         rows_max: usize,
         mut take: impl FnMut(Row, Diff),
     ) -> std::result::Result<bool, SqlError> {
         match self {
             Start::Scanned(scan) => scan.read(rows_max, take),
-            Start::Asked(_) => Ok(true),
-            Start::Gathered(rows) => {
+            Start::Gathered(rows, _memory) => {
                 let next = rows.by_ref().take(rows_max);
                 next.for_each(|(row, diff)| take(row, diff));
                 Ok(!rows.as_slice().is_empty())

@@ -159,6 +159,29 @@ pub fn optimize_select(
     without_panic(|| choose(mir, finishing, catalog, options))
 }
 
+/// Optimizes a query for crate `batch_executor`, even if it is a constant or a lookup. `None` if it
+/// needs more than tables and arrangements.
+///
+/// # Errors
+/// As [`optimize_select`].
+pub fn optimize_interpreted(
+    mir: Mir,
+    catalog: &dyn OptimizerCatalog,
+    options: &SelectOptions,
+) -> Result<Option<SelectExec>, SqlError> {
+    without_panic(|| {
+        let mut chooser = Chooser::new(Finishing::trivial(mir.arity()), catalog, options);
+        let logical = chooser.logical(mir, options.keep())?;
+        let has_rows = logical
+            .depends_on()
+            .into_iter()
+            .all(|id| chooser.has_rows(id));
+        (has_rows && !reads_catalog(&logical))
+            .then(|| chooser.interpret(logical))
+            .transpose()
+    })
+}
+
 fn choose(
     mir: Mir,
     finishing: Finishing,
@@ -166,15 +189,7 @@ fn choose(
     options: &SelectOptions,
 ) -> Result<SelectExec, SqlError> {
     let first = options.keep();
-
-    let mut chooser = Chooser {
-        catalog,
-        options,
-        finishing,
-        made_from: BTreeSet::new(),
-        footprint: Footprint::default(),
-        param_count: 0,
-    };
+    let mut chooser = Chooser::new(finishing, catalog, options);
     let logical = chooser.logical(mir.clone(), first)?;
     if let Some(exec) = chooser.without_operators(logical.clone())? {
         return Ok(exec);
@@ -183,10 +198,9 @@ fn choose(
     if reads.is_empty() {
         return chooser.interpret(logical);
     }
-    let has_rows =
-        |id: &GlobalId| catalog.stored(*id).is_some() || !chooser.arrangements(*id).is_empty();
+
     let reads_arrangements = (options.execution == Execution::Auto || is_row_by_row(&logical))
-        && reads.iter().all(has_rows);
+        && reads.iter().all(|id| chooser.has_rows(*id));
     if reads.iter().any(|id| catalog.is_builtin(*id))
         || options.execution == Execution::Interpreter
         || reads_catalog(&logical)
@@ -321,7 +335,26 @@ struct Chooser<'a> {
     param_count: usize,
 }
 
-impl Chooser<'_> {
+impl<'a> Chooser<'a> {
+    fn new(
+        finishing: Finishing,
+        catalog: &'a dyn OptimizerCatalog,
+        options: &'a SelectOptions,
+    ) -> Self {
+        Chooser {
+            catalog,
+            options,
+            finishing,
+            made_from: BTreeSet::new(),
+            footprint: Footprint::default(),
+            param_count: 0,
+        }
+    }
+
+    fn has_rows(&self, id: GlobalId) -> bool {
+        self.catalog.stored(id).is_some() || !self.arrangements(id).is_empty()
+    }
+
     fn logical(&mut self, mir: Mir, keep: KeepViews) -> Result<Mir, SqlError> {
         let (mir, inlined) = inline_views(mir, self.catalog, keep)?;
         self.made_from.extend(inlined);

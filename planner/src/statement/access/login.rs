@@ -1,6 +1,7 @@
 //! CREATE and DROP of AUTHENTICATION RULE and ACCESS TOKEN, and whether a database accepts
 //! sessions.
 
+use super::jwt::jwt_options;
 use crate::session::SessionView;
 use crate::statement::RolePlan;
 use crate::statement::access::role::{altered_role, database_named};
@@ -10,6 +11,7 @@ use crate::statement::rights::check_superuser;
 use catalog::Subject;
 use catalog::logins::{ClientOrigin, LoginRule, Method, TokenHash};
 use repr::{DatabaseId, Notice, RoleId, SqlError, SqlState};
+use syntax::ast::RuleMethod;
 use syntax::ast::sql::Ident;
 use syntax::ast::{LoginStatement, ValidFor, position};
 use syntax::parse::fold;
@@ -57,7 +59,10 @@ pub(super) fn login_statement(
                 database: database.transpose()?,
                 from: *from,
                 encrypted: *encrypted,
-                method: *method,
+                method: match method {
+                    RuleMethod::Plain(method) => method.clone(),
+                    RuleMethod::Jwt(options) => Method::Jwt(jwt_options(session, options)?.into()),
+                },
             };
             create_login_rule(session, *number, rule)
         }
@@ -124,9 +129,19 @@ fn create_login_rule(
             Some("METHOD CERTIFICATE needs a connection with TLS")
         }
         _ if is_local && rule.encrypted == Some(true) => Some("the Unix socket has no TLS"),
-        Method::Trust | Method::Password | Method::Certificate | Method::Peer | Method::Reject => {
-            None
+        Method::Jwt(_)
+            if rule
+                .role
+                .is_none_or(|role| !session.catalog.may_log_in_by_jwt(role)) =>
+        {
+            Some("METHOD JWT needs FOR ROLE with a role that has neither SUPERUSER nor BYPASSRLS")
         }
+        Method::Trust
+        | Method::Password
+        | Method::Certificate
+        | Method::Peer
+        | Method::Reject
+        | Method::Jwt(_) => None,
     };
     if let Some(message) = contradiction {
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));

@@ -7,6 +7,7 @@ use super::temporary::check_permanent;
 use crate::names::{Relation, schema_in_other_database};
 use crate::plans::{DdlPlan, DropPlan, Plan};
 use crate::session::SessionView;
+use crate::statement::access::jwt::check_not_a_key;
 use crate::statement::access::login::{check_rules_of_database, check_rules_of_members};
 use crate::statement::access::role::check_manages;
 use crate::statement::connector::external::external_named;
@@ -261,6 +262,7 @@ fn add_users_of_externals(
     let (mut blocked, mut next) = (vec![], 0);
     while let Some(id) = externals.get(next).copied() {
         next += 1;
+        check_not_a_key(catalog, id)?;
         for user in catalog.externals.users_of(id) {
             if !externals.contains(&user.id) {
                 externals.push(user.id);

@@ -1,5 +1,6 @@
 //! Statements about how clients log in.
 
+use super::WithOption;
 use catalog::logins::{ClientOrigin, Method};
 use sqlparser::ast::Ident;
 
@@ -12,7 +13,7 @@ pub enum LoginStatement {
         database: Option<Ident>,
         from: Option<ClientOrigin>,
         encrypted: Option<bool>,
-        method: Method,
+        method: RuleMethod,
     },
     DropRule {
         number: u32,
@@ -34,6 +35,13 @@ pub enum LoginStatement {
         database: Ident,
         allowed: bool,
     },
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum RuleMethod {
+    /// A method without options.
+    Plain(Method),
+    Jwt(Vec<WithOption>),
 }
 
 /// `VALID FOR 'interval'`: the text and its position.

@@ -1,6 +1,7 @@
 //! SELECT with AS OF, and SUBSCRIBE.
 
 pub(super) mod copy;
+mod envelope;
 pub(super) mod explain;
 pub(super) mod merge;
 pub(super) mod with;
@@ -9,6 +10,7 @@ use super::{Parse, StatementParser, is_keyword, new_parser};
 use crate::ast::{AsOf, QueryStatement, Statement, Subscribe, SubscribeRelation};
 use crate::parse::ddl::create_as::select_into;
 use crate::parse::option::parenthesized_options;
+use envelope::envelope;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -59,6 +61,7 @@ pub(super) fn subscribe(parser: &mut StatementParser<'_>) -> Parse<Subscribe> {
     } else {
         SubscribeRelation::Name(parser.object_name()?)
     };
+    let early = envelope(parser, None)?;
     let mut options = vec![];
     if parser.accept(&["WITH"]) {
         options = parenthesized_options(parser)?;
@@ -71,6 +74,8 @@ pub(super) fn subscribe(parser: &mut StatementParser<'_>) -> Parse<Subscribe> {
     };
     Ok(Subscribe {
         relation,
+        // Materialize documents the clause before WITH, and its examples have it at the end.
+        envelope: envelope(parser, early)?,
         options,
         as_of,
         up_to,

@@ -240,7 +240,7 @@ impl State {
                 Ok(())
             }
             CatalogOp::SetRole { role, details } => self.set_role(role, details),
-            CatalogOp::SetLoginRule { number, rule } => self.set_login_rule(*number, *rule),
+            CatalogOp::SetLoginRule { number, rule } => self.set_login_rule(*number, rule.clone()),
             CatalogOp::SetAccessToken { hash, token } => {
                 self.set_access_token(hash, token.as_ref())
             }

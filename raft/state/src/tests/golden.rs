@@ -18,7 +18,7 @@ use catalog::access::{Membership, RoleDetails, Verifier};
 use catalog::external::Sealed;
 use catalog::grants::{DefaultsFor, DefaultsOf, Grant, Privileges};
 use catalog::lock_mode::RowLockMode;
-use catalog::logins::{AccessToken, ClientOrigin, LoginRule, Method};
+use catalog::logins::{AccessToken, ClientOrigin, JwtKeys, JwtOptions, LoginRule, Method};
 use catalog::rules::{
     Action, Attribute, CheckRule, DeclaredAttribute, Deferral, ForeignKey, GeneratedColumn, Part,
     Rule,
@@ -939,6 +939,28 @@ fn roles_keep_their_bytes() {
     let outcomes = state.apply(4, &batch(4000, vec![drop])).outcomes;
     assert_eq!(outcomes, [Outcome::Committed { ts: 4000 }]);
     assert_eq!(state.catalog().access.memberships().count(), 0);
+}
+
+#[test]
+fn jwt_rules_keep_their_bytes() {
+    for (keys, last) in [
+        (JwtKeys::Discovered, &[0][..]),
+        (JwtKeys::Jwks("u".into()), &[1, 1, b'u']),
+        (JwtKeys::Secret(GlobalId(7)), &[2, 7]),
+    ] {
+        let method = Method::Jwt(
+            JwtOptions {
+                issuer: "i".into(),
+                audience: "a".into(),
+                keys,
+            }
+            .into(),
+        );
+        assert_eq!(
+            repr::codec::encode(0, &method),
+            [&[0, 5, 1, b'i', 1, b'a'], last].concat()
+        );
+    }
 }
 
 #[test]

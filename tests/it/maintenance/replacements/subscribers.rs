@@ -17,6 +17,16 @@ impl Subscriber {
         Subscriber::declare(sql, &format!("{relation} with (progress)")).await
     }
 
+    /// A subscriber with a dataflow of its own, which falls behind while its CLUSTER has no replica.
+    pub async fn computed_in(node: &Node, cluster: &str, relation: &str) -> Subscriber {
+        Subscriber::begin(
+            node.sql_after("set clusterd.execution = 'dataflow'").await,
+            cluster,
+            relation,
+        )
+        .await
+    }
+
     /// `what` follows SUBSCRIBE, and must ask for progress.
     pub async fn declare(sql: Sql, what: &str) -> Subscriber {
         let declare = format!("declare c cursor for subscribe {what}");
@@ -112,11 +122,13 @@ fn a_subscriber_of_the_view_that_is_behind_passes_each_switch() {
             insert into b values (5); create cluster other (workers 1);
             create materialized view m as select 10 / n as n from a";
         let sql = node.sql_after(setup).await;
-        let mut view = Subscriber::begin(node.sql().await, "other", "m").await;
-        let mut query = Subscriber::begin(node.sql().await, "other", "(select -n from m)").await;
+        let mut view = Subscriber::computed_in(&node, "other", "m").await;
+        let mut query = Subscriber::computed_in(&node, "other", "(select -n from m)").await;
         assert_eq!(view.changes(1).await, ["1:10"]);
         assert_eq!(query.changes(1).await, ["1:-10"]);
+        let _history = node.sql_after("begin; table a").await;
         let statements = [
+            "alter cluster other set (replication factor 0)",
             "insert into a values (2)",
             &replace("table b"),
             // The old definition fails, but only after its time.
@@ -124,6 +136,7 @@ fn a_subscriber_of_the_view_that_is_behind_passes_each_switch() {
             "insert into b values (6)",
             &replace("select n + 1 as n, 'x' as k from b"),
             "insert into b values (8)",
+            "alter cluster other set (replication factor 1)",
         ];
         all(&sql, &statements).await;
         let expected = ["1:5", "-1:10", "1:6", "-1:5 1:7", "1:9"];

@@ -1,25 +1,17 @@
-//! The changes of a subscription, batch by batch. Each batch is compared with a catalog that is at
-//! least as new, before the client gets it.
+//! The changes of a subscription that has a dataflow of its own. Each batch is compared with a catalog
+//! that is at least as new, before the client gets it.
 
+use super::SharedAdmission;
 use super::switch::{PendingSwitch, RunningStage, Stage, SubscriptionReplanner};
 use crate::adapter::Adapter;
 use crate::adapter::lease::SubscriptionLease;
-use crate::adapter::view_errors::with_view_name;
-use crate::rights::Admission;
-use catalog::Item;
+use catalog::Catalog;
 use futures::FutureExt;
-use futures::future::BoxFuture;
 use protocol::SubscribeBatch;
 use repr::error::Result;
 use repr::{SqlError, Timestamp};
 use std::collections::VecDeque;
 use std::sync::Arc;
-
-/// Maximum size of the changes that are buffered while the initial rows are being returned. Further
-/// changes stay in the queue behind the subscription's handle.
-const EARLY_BYTES_MAX: usize = 1 << 20;
-/// Maximum number of batches that are buffered after each portion of the initial rows.
-const EARLY_BATCHES_MAX: usize = 256;
 
 pub struct Changes {
     feed: RunningStage,
@@ -27,8 +19,7 @@ pub struct Changes {
     lease: SubscriptionLease,
     /// Batches that have arrived but have not been checked against the catalog yet.
     arrived: VecDeque<Result<SubscribeBatch>>,
-    /// The size of what has arrived while the initial rows were being returned.
-    early_bytes: usize,
+
     /// Changes before this time have been returned, or are not wanted.
     returned: Timestamp,
     successors: Arc<dyn SubscriptionReplanner>,
@@ -37,7 +28,7 @@ pub struct Changes {
     /// A relation that it reads was dropped. This error follows the changes that have arrived.
     dropped: Option<SqlError>,
     adapter: Arc<Adapter>,
-    admission: Admission,
+    admission: SharedAdmission,
 }
 
 impl Changes {
@@ -47,14 +38,14 @@ impl Changes {
         stage: Stage,
         successors: Arc<dyn SubscriptionReplanner>,
         lease: SubscriptionLease,
-        admission: Admission,
+        admission: SharedAdmission,
     ) -> Result<Changes> {
         Ok(Changes {
             returned: stage.first_change(),
             feed: RunningStage::begin(adapter, stage).await?,
             lease,
             arrived: VecDeque::new(),
-            early_bytes: 0,
+
             successors,
             switch: None,
             has_switched: false,
@@ -64,22 +55,16 @@ impl Changes {
         })
     }
 
-    /// The relations and indexes that it reads, as they were when its dataflow was planned.
-    pub fn inputs(&self) -> &[Arc<Item>] {
-        self.feed.stage.dependencies.items()
-    }
-
-    /// Adds to an error of the subscription which view holds it.
-    pub(super) fn with_view_name(&self, error: SqlError) -> BoxFuture<'static, SqlError> {
-        let (adapter, state) = (Arc::clone(&self.adapter), self.adapter.env.storage().view());
-        let read = self.inputs().iter().map(|item| item.id).collect();
-        Box::pin(async move {
-            with_view_name(error, &adapter, state.catalog(), read, state.last_ts()).await
-        })
+    /// Whether the dataflow has the right rows under this catalog, and no switch is left to follow.
+    pub fn is_settled(&mut self, catalog: &Arc<Catalog>) -> bool {
+        let dependencies = &mut self.feed.stage.dependencies;
+        dependencies.next_switch(catalog).is_none()
+            && dependencies.check_relations_exist(catalog).is_ok()
+            && dependencies.check(catalog).is_ok()
     }
 
     /// Returns the next batch. Its changes are ordered by time. Cancel-safe.
-    pub(super) async fn next(&mut self) -> Result<SubscribeBatch> {
+    pub async fn next(&mut self) -> Result<SubscribeBatch> {
         loop {
             if let Some(switch) = &mut self.switch {
                 let switched = switch.wait().await;
@@ -88,7 +73,7 @@ impl Changes {
                 self.arrived = switched.rest.into_iter().map(Ok).collect();
                 (self.switch, self.has_switched) = (None, true);
                 let latest = self.adapter.env.storage().view();
-                self.admission.renew(latest.catalog())?;
+                self.admission.lock().renew(latest.catalog())?;
                 return Ok(self.pass(switched.batch));
             }
             if self.arrived.is_empty() {
@@ -142,7 +127,7 @@ impl Changes {
         let latest = self.adapter.env.storage().view();
         let is_paced = self.is_paced();
         let (catalog, stage) = (latest.catalog(), &mut self.feed.stage);
-        self.admission.check(catalog)?;
+
         let until = stage.dataflow.until;
         let is_wanted = |time: &Timestamp| until.is_none_or(|until| *time < until);
         let switch = stage.dependencies.next_switch(catalog).filter(is_wanted);
@@ -215,44 +200,5 @@ impl Changes {
             Ok(()) => error,
             Err(dropped) => dropped.with_detail(error.message.clone()),
         }
-    }
-
-    /// Raises the lease past the changes that are buffered. It stays before a switch, also before
-    /// one that this node does not know yet.
-    fn raise_lease_early(&mut self) {
-        let RunningStage { handle, stage } = &self.feed;
-        let latest = self.adapter.env.storage().view();
-        let switch = stage.dependencies.next_switch(latest.catalog());
-        let last = switch.map_or(latest.last_ts(), |at| at - 1);
-        self.lease.raise(handle.needed_from().min(last));
-    }
-
-    /// Buffers changes that have arrived, and raises the lease. A client that reads the initial
-    /// rows slowly then prevents compaction only if there are changes that it has yet to get.
-    pub(super) fn take_early(&mut self) -> Result<()> {
-        for _ in 0..EARLY_BATCHES_MAX {
-            if self.early_bytes >= EARLY_BYTES_MAX || self.feed.handle.is_idle() {
-                break;
-            }
-            let Some(batch) = self.feed.handle.next().now_or_never() else {
-                break;
-            };
-            let batch = batch.unwrap_or_else(|| Err(SqlError::shutdown()))?;
-            let Ok(updates) = &batch.updates else {
-                // Whether the error ends the subscription depends on the catalog.
-                self.early_bytes = EARLY_BYTES_MAX;
-                self.arrived.push_back(Ok(batch));
-                break;
-            };
-            if !updates.is_empty() {
-                self.early_bytes += batch.byte_len();
-            }
-            self.raise_lease_early();
-            match self.arrived.back_mut() {
-                Some(Ok(early)) => early.append(batch),
-                Some(Err(_)) | None => self.arrived.push_back(Ok(batch)),
-            }
-        }
-        Ok(())
     }
 }

@@ -60,10 +60,6 @@ impl SubscriptionDependencies {
         }
     }
 
-    pub(super) fn items(&self) -> &[Arc<Item>] {
-        &self.items
-    }
-
     /// The time from which its dataflow computes a definition that was replaced.
     pub fn next_switch(&self, catalog: &Catalog) -> Option<Timestamp> {
         let of = |item: &Arc<Item>| catalog.replacements.switch_after(item.id, self.as_of);

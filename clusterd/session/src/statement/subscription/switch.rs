@@ -15,8 +15,8 @@
 use super::dependencies::SubscriptionDependencies;
 use super::difference::{Difference, Updates, in_cluster, on_gateway};
 use crate::adapter::Adapter;
+use crate::task::OwnedTask;
 use catalog::Catalog;
-use host::TaskHandle;
 use node::lead::SubscribeHandle;
 use plan::Dataflow;
 use plan::lir::ExportKind;
@@ -26,7 +26,6 @@ use repr::{ClusterId, SqlError, Timestamp};
 use state::State;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::oneshot;
 
 /// After this time, the next subscription begins to follow a switch beside a slow one.
 const TURN_MAX: Duration = Duration::from_secs(3);
@@ -43,7 +42,7 @@ pub struct Stage {
 }
 
 impl Stage {
-    pub(super) fn as_of(&self) -> Timestamp {
+    pub(crate) fn as_of(&self) -> Timestamp {
         self.dataflow.as_of.unwrap_or(0)
     }
 
@@ -64,7 +63,7 @@ impl Stage {
 }
 
 /// Decides whether a subscription's dataflow sends its rows at `as_of`.
-pub fn set_snapshot(dataflow: &mut Dataflow, is_wanted: bool) {
+fn set_snapshot(dataflow: &mut Dataflow, is_wanted: bool) {
     for export in &mut dataflow.exports {
         if let ExportKind::Subscribe { with_snapshot, .. } = &mut export.kind {
             *with_snapshot = is_wanted;
@@ -128,10 +127,7 @@ impl CompletedSwitch {
 }
 
 /// The difference is being computed in the background, so that waiting for it can be cancelled.
-pub(super) struct PendingSwitch {
-    done: oneshot::Receiver<Result<CompletedSwitch>>,
-    task: TaskHandle,
-}
+pub(super) struct PendingSwitch(OwnedTask<Result<CompletedSwitch>>);
 
 impl PendingSwitch {
     /// Follows the switch `at`. The old stage's changes from `from` on are computed again.
@@ -166,26 +162,19 @@ impl PendingSwitch {
             Ok::<_, SqlError>(CompletedSwitch::new(updates, feed, Some(rest)))
         };
         let follow = in_turn(Arc::clone(adapter), Box::pin(follow));
-        let (sender, done) = oneshot::channel();
-        let send = async move {
-            let context = "following the replacement of a materialized view";
-            // Fails if the subscription has ended.
-            let _ = sender.send(follow.await.map_err(|error| error.with_context(context)));
-        };
-        let task = adapter.host.spawn.spawn("subscribe-switch", Box::pin(send));
-        Ok(PendingSwitch { done, task })
+        Ok(PendingSwitch(OwnedTask::spawn(
+            &adapter.host,
+            "subscribe-switch",
+            Box::pin(follow),
+        )))
     }
 
     /// Cancel-safe. Must not be called again after it has returned.
     pub async fn wait(&mut self) -> Result<CompletedSwitch> {
-        let done = (&mut self.done).await;
-        done.unwrap_or_else(|_| Err(SqlError::shutdown()))
-    }
-}
-
-impl Drop for PendingSwitch {
-    fn drop(&mut self) {
-        self.task.abort();
+        let context = "following the replacement of a materialized view";
+        (&mut self.0)
+            .await?
+            .map_err(|error| error.with_context(context))
     }
 }
 

@@ -1,8 +1,10 @@
 //! CREATE and DROP of AUTHENTICATION RULE and ACCESS TOKEN, and whether a database accepts
 //! sessions.
 
+use crate::ast::RuleMethod;
 use crate::ast::{LoginStatement, RoleStatement, Statement, position};
 use crate::parse::control::set::setting_value;
+use crate::parse::option::parenthesized_options;
 use crate::parse::{Parse, StatementParser, admin};
 use catalog::logins::{ClientOrigin, Method};
 use repr::{Network, SqlError, SqlState};
@@ -46,9 +48,13 @@ pub(crate) fn create_login_rule(parser: &mut StatementParser<'_>) -> Parse<State
     };
     parser.expect("METHOD")?;
     let mut methods = METHODS.into_iter();
-    let Some((_, method)) = methods.find(|(word, _)| parser.accept(&[word])) else {
-        let hint = "The methods are PASSWORD, CERTIFICATE, PEER, TRUST and REJECT.";
-        return Err(parser.unexpected().with_hint(hint));
+    let method = match methods.find(|(word, _)| parser.accept(&[word])) {
+        Some((_, method)) => RuleMethod::Plain(method),
+        None if parser.accept(&["JWT"]) => RuleMethod::Jwt(parenthesized_options(parser)?),
+        None => {
+            let hint = "The methods are PASSWORD, CERTIFICATE, PEER, JWT, TRUST and REJECT.";
+            return Err(parser.unexpected().with_hint(hint));
+        }
     };
     statement(LoginStatement::CreateRule {
         number,

@@ -1,0 +1,541 @@
+//! Computes the changes of one query from the streams of its inputs.
+//!
+//! A follower keeps no rows, only the [key ranges](batch_executor::KeyRange) on which its result depends.
+//! After a hit it takes a *step*, by one of these methods:
+//!
+//! ```text
+//! delta      run the query over the changed rows of one input, and watch the ranges of that run, too
+//! refresh    run it before and after the changes, subtract, and watch only the new ranges
+//! dataflow   pass on the changes of a dataflow that computes the query
+//! ```
+//!
+//! A delta is right if the query is linear in that input and no other input was hit, because then
+//! Q(A + a, B) = Q(A, B) + Q(a, B). A follower whose refreshes become costly changes to a dataflow.
+
+use super::definition::{Definition, Interval};
+use super::shared_plan::{SharedPlan, is_get};
+use super::subscriber::Subscriber;
+use crate::prepare::block_in_place_if;
+use crate::query::recorded::{RecordedQuery, RecordedRows, WorkLimit};
+use crate::query::view::TableView;
+use batch_executor::{KeyRange, ReadSet, filtered_ranges, is_out_of_work, out_of_work};
+use host::BoxFuture;
+use optimizer::optimize::{QueryInputs, bind_mir};
+use plan::Mir;
+use plan::memory::Reservation;
+use repr::{Diff, Row, SqlError, SqlType, Timestamp};
+use session::adapter::subscriptions::{Digest, SharedStep, Step, Stream, Watch, digest};
+use session::statement::output::RESULT_BYTES_MAX;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// A dataflow takes over if one run of a refresh handles more rows, or the refreshes of a second.
+const REFRESH_ROWS_MAX: u64 = 10_000;
+const REFRESH_ROWS_PER_SECOND_MAX: u64 = 100_000;
+/// A delta may handle so many further rows for each change.
+const DELTA_ROWS_PER_CHANGE: u64 = 16;
+/// Deltas only add ranges. After so many, a refresh drops those that are no longer needed.
+const ADDED_RANGES_MAX: usize = 256;
+/// A new stream begins at most so long ago, because all later subscribers wait for it to catch up.
+pub(super) const STREAM_AGE_MAX_US: u64 = 3_000_000;
+/// More rows are sorted in `block_in_place`.
+pub(super) const INLINE_SORT_ROWS: usize = 10_000;
+
+pub(super) type Rows = Vec<(Row, Diff)>;
+
+/// Why a follower cannot go on.
+#[derive(Debug)]
+pub enum Interruption {
+    /// The catalog has changed, so the query has to be planned again.
+    Outdated,
+    /// Changes or old rows cannot be read. Another method, or a new start, may succeed.
+    Unavailable(SqlError),
+    /// An error of the query itself, or a limit of its role.
+    Failed(SqlError),
+}
+
+impl From<SqlError> for Interruption {
+    fn from(error: SqlError) -> Interruption {
+        if error.may_be_of_a_row() && !error.kind().is_not_there() {
+            Interruption::Failed(error)
+        } else {
+            Interruption::Unavailable(error)
+        }
+    }
+}
+
+fn lagged() -> Interruption {
+    Interruption::Unavailable(SqlError::compacted(
+        "the subscription has fallen behind its streams",
+    ))
+}
+
+/// Whether the changes of several timestamps may be added up.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Timestamps {
+    Each,
+    Merged,
+}
+
+pub(super) struct Follower {
+    subscriber: Arc<Subscriber>,
+    plan: Arc<SharedPlan>,
+    params: Vec<(Row, SqlType)>,
+    /// One for each input of the plan, or one for the dataflow.
+    watches: Vec<Watch>,
+    has_dataflow: bool,
+    /// The changes before this time have been returned.
+    upper: Timestamp,
+    shared: Arc<SharedStep>,
+    added_ranges: usize,
+    /// A second, and the rows that refreshes have read in it.
+    refreshed: (u64, u64),
+}
+
+impl Follower {
+    /// A follower at `as_of` that watches nothing yet.
+    pub fn new(
+        subscriber: &Arc<Subscriber>,
+        plan: &Arc<SharedPlan>,
+        params: Vec<(Row, SqlType)>,
+        as_of: Timestamp,
+    ) -> Follower {
+        let subscriptions = &subscriber.adapter().subscriptions;
+        subscriptions.metrics.shared.inc();
+        Follower {
+            subscriber: Arc::clone(subscriber),
+            shared: subscriptions.shared_step(sharing_key(plan, &params)),
+            plan: Arc::clone(plan),
+            params,
+            watches: vec![],
+            has_dataflow: false,
+            upper: as_of + 1,
+            added_ranges: 0,
+            refreshed: (0, 0),
+        }
+    }
+
+    /// Begins to watch, and returns the current rows, which may have `bytes_max`. With `None` they are
+    /// not wanted, and computed only if their ranges are not known otherwise.
+    pub async fn start(
+        &mut self,
+        bytes_max: Option<usize>,
+    ) -> Result<(Rows, Option<Reservation>), Interruption> {
+        let (plan, as_of) = (Arc::clone(&self.plan), self.upper - 1);
+        if as_of < plan.since {
+            return Err(lagged());
+        }
+        // Streams come first, so that they retain the changes during the run.
+        let inputs = plan.inputs.iter().filter(|_| plan.needs_dataflow.is_none());
+        let streams = inputs
+            .map(|input| plan.stream(input, self.subscriber.adapter(), self.stream_time()))
+            .collect::<Result<Vec<_>, _>>()?;
+        let mir = bind_mir(&plan.mir, &self.params);
+        let first =
+            if bytes_max.is_none() && (plan.is_row_by_row() || plan.needs_dataflow.is_some()) {
+                let reads = plan
+                    .inputs
+                    .iter()
+                    .map(|input| (input.id, filtered_ranges(&mir, input.id, &plan.ctx)));
+                RecordedRows {
+                    rows: vec![],
+                    reads: reads.collect(),
+                    rows_read: 0,
+                }
+            } else {
+                self.subscriber.adapter().subscriptions.metrics.starts.inc();
+                self.run(&mir, &plan.indexes, as_of, WorkLimit::Linear, bytes_max)
+                    .await?
+            };
+        let always_refreshes = plan.inputs.iter().all(|input| input.delta.is_none());
+        if plan.needs_dataflow.is_some() || always_refreshes && first.rows_read > REFRESH_ROWS_MAX {
+            self.use_dataflow()?;
+        } else {
+            let watch = |(stream, ranges)| {
+                Watch::new(
+                    stream,
+                    ranges,
+                    self.upper,
+                    Arc::clone(&self.subscriber.wake),
+                )
+            };
+            self.watches = streams
+                .into_iter()
+                .zip(self.by_input(first.reads))
+                .map(watch)
+                .collect();
+        }
+        // A stream has the error of its view, even if the query reads none of the rows.
+        self.reach(as_of).await?;
+        self.consolidated(if bytes_max.is_some() {
+            first.rows
+        } else {
+            vec![]
+        })
+    }
+
+    pub fn plan(&self) -> &Arc<SharedPlan> {
+        &self.plan
+    }
+
+    pub fn upper(&self) -> Timestamp {
+        self.upper
+    }
+
+    pub fn first_hit(&self) -> Option<Timestamp> {
+        self.watches.iter().filter_map(Watch::first_hit).min()
+    }
+
+    /// Waits until this node and all streams have the changes through `time`. Returns the time before
+    /// which they have all changes. Cancel-safe.
+    pub async fn reach(&self, time: Timestamp) -> Result<Timestamp, Interruption> {
+        let mut upper = Timestamp::MAX;
+        for watch in &self.watches {
+            upper = upper.min(watch.stream().reach(time).await?);
+        }
+        let storage = self.subscriber.adapter().env.storage();
+        loop {
+            let (last_ts, applied) = {
+                let state = storage.view();
+                (state.last_ts(), state.applied())
+            };
+            if last_ts >= time {
+                return Ok(upper.min(last_ts + 1));
+            }
+            storage.wait_applied(applied + 1).await;
+        }
+    }
+
+    /// The next changes before `until`, which [`Follower::reach`] must have returned. `None`: there are
+    /// no more. The caller checks that the plan is current.
+    pub async fn step(
+        &mut self,
+        until: Timestamp,
+        timestamps: Timestamps,
+    ) -> Result<Option<Arc<Step>>, Interruption> {
+        while let Some(first) = self.first_hit().filter(|first| *first < until) {
+            self.upper = first;
+            let end = if timestamps == Timestamps::Each {
+                first + 1
+            } else {
+                until
+            };
+            match self.shared_step(first, end, timestamps).await {
+                Ok(step) => {
+                    self.upper = step.last + 1;
+                    for (watch, ranges) in self.watches.iter_mut().zip(&step.ranges) {
+                        watch.advance(ranges, self.upper);
+                    }
+                    return Ok(Some(step));
+                }
+                Err(Interruption::Unavailable(error))
+                    if is_out_of_work(&error) && !self.plan.is_row_by_row() =>
+                {
+                    self.use_dataflow()?;
+                    self.reach(until - 1).await?;
+                }
+                Err(other) => return Err(other),
+            }
+        }
+        self.upper = self.upper.max(until);
+        Ok(None)
+    }
+
+    /// The step over the hits before `end`. An equal follower may have computed it already.
+    fn shared_step(
+        &mut self,
+        first: Timestamp,
+        end: Timestamp,
+        timestamps: Timestamps,
+    ) -> BoxFuture<'_, Result<Arc<Step>, Interruption>> {
+        Box::pin(async move {
+            if self.has_dataflow || Arc::strong_count(&self.shared) == 1 {
+                return self.compute(first, end, timestamps).await.map(Arc::new);
+            }
+            let mut last = Arc::clone(&self.shared).lock_owned().await;
+            if let Some(step) = last
+                .as_ref()
+                .filter(|step| step.first == first && step.last < end)
+            {
+                return Ok(Arc::clone(step));
+            }
+            let step = Arc::new(self.compute(first, end, timestamps).await?);
+            // A large step would occupy its memory until the next hit.
+            *last = step.memory.is_none().then(|| Arc::clone(&step));
+            Ok(step)
+        })
+    }
+
+    async fn compute(
+        &mut self,
+        first: Timestamp,
+        end: Timestamp,
+        timestamps: Timestamps,
+    ) -> Result<Step, Interruption> {
+        let Some(hits) = self
+            .watches
+            .iter()
+            .map(|watch| watch.hits(end))
+            .collect::<Option<Vec<_>>>()
+        else {
+            if timestamps == Timestamps::Each || self.has_dataflow {
+                return Err(lagged());
+            }
+            return self.refresh(first, end - 1).await;
+        };
+        let last = hits
+            .iter()
+            .filter_map(|of_input| Some(of_input.last()?.0))
+            .max()
+            .unwrap_or(first);
+        let mut changed = hits
+            .into_iter()
+            .enumerate()
+            .filter(|(_, hits)| !hits.is_empty());
+        let (input, hits) = changed.next().unwrap_or_default();
+        let is_only_input = changed.next().is_none() || fault_injection::is("h121d");
+        let rows = hits.into_iter().map(|(_, row, diff)| (row, diff)).collect();
+        if self.has_dataflow {
+            return self.finish(
+                first,
+                last,
+                rows,
+                vec![Arc::clone(self.watches[0].ranges())],
+            );
+        }
+        if is_only_input
+            && self.added_ranges <= ADDED_RANGES_MAX
+            && let Some(delta) = self.delta(input, rows, last).await?
+        {
+            let ranges = self.with_ranges(delta.reads);
+            return self.finish(first, last, delta.rows, ranges);
+        }
+        self.refresh(first, last).await
+    }
+
+    /// `None` if a refresh is needed.
+    async fn delta(
+        &self,
+        input: usize,
+        rows: Rows,
+        time: Timestamp,
+    ) -> Result<Option<RecordedRows>, Interruption> {
+        let input = &self.plan.inputs[input];
+        let Some(others) = &input.delta else {
+            return Ok(None);
+        };
+        self.subscriber.adapter().subscriptions.metrics.deltas.inc();
+        let work = WorkLimit::Rows(REFRESH_ROWS_MAX + DELTA_ROWS_PER_CHANGE * rows.len() as u64);
+        let (mut mir, mut rows) = (
+            Arc::unwrap_or_clone(bind_mir(&self.plan.mir, &self.params)),
+            Some(rows),
+        );
+        mir.visit_mut_post(&mut |node| {
+            if let Some(rows) = rows.take_if(|_| is_get(node, input.id)) {
+                *node = Mir::Constant {
+                    rows: Ok(rows),
+                    types: node.types(),
+                };
+            }
+        });
+        match self.run(&mir, others, time, work, None).await {
+            // The error may be that of a row which the query's own join order never looks at.
+            Err(Interruption::Failed(_)) if !others.is_empty() => Ok(None),
+            delta => delta.map(Some),
+        }
+    }
+
+    async fn refresh(&mut self, first: Timestamp, last: Timestamp) -> Result<Step, Interruption> {
+        let second = last / 1_000_000;
+        let rows_read = if self.refreshed.0 == second {
+            self.refreshed.1
+        } else {
+            0
+        };
+        if rows_read > REFRESH_ROWS_PER_SECOND_MAX {
+            return Err(Interruption::Unavailable(out_of_work()));
+        }
+        self.subscriber
+            .adapter()
+            .subscriptions
+            .metrics
+            .refreshes
+            .inc();
+        let (mir, work) = (
+            bind_mir(&self.plan.mir, &self.params),
+            WorkLimit::Rows(REFRESH_ROWS_MAX),
+        );
+        let mut new = self.run(&mir, &self.plan.indexes, last, work, None).await?;
+        let old = self
+            .run(&mir, &self.plan.indexes, first - 1, work, None)
+            .await?;
+        (self.refreshed, self.added_ranges) =
+            ((second, rows_read + new.rows_read + old.rows_read), 0);
+        new.rows
+            .extend(old.rows.into_iter().map(|(row, count)| (row, -count)));
+        self.finish(first, last, new.rows, self.by_input(new.reads))
+    }
+
+    /// Follows a dataflow of the query from now on. Equal followers share it.
+    fn use_dataflow(&mut self) -> Result<(), Interruption> {
+        let (subscriber, definition) = (&self.subscriber, &self.plan.definition);
+        let state = subscriber.adapter().env.storage().view();
+        if !self.plan.is_current(state.catalog()) {
+            return Err(Interruption::Outdated);
+        }
+        let stream = Stream::open(
+            subscriber.adapter(),
+            sharing_key(&self.plan, &self.params),
+            || {
+                let (permit, as_of) = (subscriber.dataflow_permit()?, self.upper - 1);
+                let bound = Definition {
+                    query: bind_mir(&definition.query, &self.params),
+                    ..definition.clone()
+                };
+                let skipped = if as_of < state.last_ts() {
+                    state.indexes_without(as_of)
+                } else {
+                    BTreeSet::new()
+                };
+                Ok((
+                    subscriber.plan(|| {
+                        bound.stage(subscriber.adapter(), Interval::after(as_of), skipped)
+                    })?,
+                    Some(permit),
+                ))
+            },
+        );
+        self.watches = vec![Watch::new(
+            stream.map_err(Interruption::Failed)?,
+            [KeyRange::all()].into(),
+            self.upper,
+            Arc::clone(&subscriber.wake),
+        )];
+        self.has_dataflow = true;
+        Ok(())
+    }
+
+    async fn run(
+        &self,
+        mir: &Mir,
+        inputs: &QueryInputs,
+        ts: Timestamp,
+        work: WorkLimit,
+        bytes_max: Option<usize>,
+    ) -> Result<RecordedRows, Interruption> {
+        let view = &TableView {
+            state: self.subscriber.adapter().env.storage().view(),
+            ts,
+            check_since: true,
+        };
+        if !inputs.is_empty() && !self.plan.is_current(view.state.catalog()) {
+            return Err(Interruption::Outdated);
+        }
+        let bytes_max = bytes_max.unwrap_or(RESULT_BYTES_MAX as usize);
+        Ok(self
+            .subscriber
+            .runner
+            .run(RecordedQuery {
+                mir,
+                inputs,
+                view,
+                ctx: &self.plan.ctx,
+                work,
+                bytes_max,
+            })
+            .await?)
+    }
+
+    fn stream_time(&self) -> Timestamp {
+        let now = self.subscriber.adapter().env.storage().view().last_ts();
+        if self.upper + STREAM_AGE_MAX_US > now {
+            self.upper - 1
+        } else {
+            now
+        }
+    }
+
+    fn by_input(&self, mut reads: ReadSet) -> Vec<Arc<[KeyRange]>> {
+        self.plan
+            .inputs
+            .iter()
+            .map(|input| reads.remove(&input.id).unwrap_or_default().into())
+            .collect()
+    }
+
+    /// The watched ranges of each input, together with these.
+    fn with_ranges(&mut self, mut reads: ReadSet) -> Vec<Arc<[KeyRange]>> {
+        let each = self
+            .plan
+            .inputs
+            .iter()
+            .zip(&self.watches)
+            .map(|(input, watch)| {
+                let mut new = reads.remove(&input.id).unwrap_or_default();
+                new.retain(|range| !watch.ranges().contains(range));
+                self.added_ranges += new.len();
+                if new.is_empty() {
+                    Arc::clone(watch.ranges())
+                } else {
+                    watch.ranges().iter().cloned().chain(new).collect()
+                }
+            });
+        each.collect()
+    }
+
+    fn finish(
+        &self,
+        first: Timestamp,
+        last: Timestamp,
+        rows: Rows,
+        ranges: Vec<Arc<[KeyRange]>>,
+    ) -> Result<Step, Interruption> {
+        let (changes, memory) = self.consolidated(rows)?;
+        Ok(Step {
+            first,
+            last,
+            changes,
+            ranges,
+            memory,
+        })
+    }
+
+    /// The rows with their counts added up, and the reservation of their memory.
+    pub fn consolidated(
+        &self,
+        mut rows: Rows,
+    ) -> Result<(Rows, Option<Reservation>), Interruption> {
+        if !fault_injection::is("h122") {
+            block_in_place_if(rows.len() > INLINE_SORT_ROWS, || {
+                plan::eval::consolidate(&mut rows)
+            })?;
+        }
+        rows.shrink_to_fit();
+        let (bytes, mut memory) = (
+            rows.iter()
+                .map(|(row, _)| size_of::<(Row, Diff)>() + row.heap_bytes())
+                .sum(),
+            None,
+        );
+        self.subscriber.runner.memory.hold(&mut memory, bytes)?;
+        Ok((rows, memory))
+    }
+}
+
+impl Drop for Follower {
+    fn drop(&mut self) {
+        self.subscriber.adapter().subscriptions.metrics.shared.dec();
+    }
+}
+
+/// Followers with equal keys have equal rows at every time.
+pub(super) fn sharing_key(plan: &SharedPlan, params: &[(Row, SqlType)]) -> Digest {
+    digest(&(
+        plan.digest,
+        if fault_injection::is("h125") {
+            &[]
+        } else {
+            params
+        },
+    ))
+}

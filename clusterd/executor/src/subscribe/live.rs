@@ -1,0 +1,382 @@
+//! The subscriptions of a socket. Unlike SUBSCRIBE, they add up the changes of several timestamps and
+//! queue nothing: the socket asks for changes when it can send them. After an [`Interruption`] it
+//! starts a subscription again.
+
+use super::definition::Definition;
+use super::follower::{Follower, Interruption, Rows, Timestamps, sharing_key};
+use super::resume;
+use super::shared_plan::SharedPlan;
+use super::subscriber::Subscriber;
+use crate::prepare::authorize::check_usage;
+use crate::prepare::params::{decode_params, named_params};
+use crate::prepare::settings::complete_params;
+use crate::prepare::{self, Sources};
+use batch_executor::is_out_of_work;
+use bytes::Bytes;
+use catalog::Catalog;
+use host::BoxFuture;
+use parking_lot::Mutex;
+use plan::memory::Reservation;
+use plan::mir::ColumnOrder;
+use planner::Plan;
+use planner::plans::{Fingerprint, QueryPlan, ResumeToken};
+use repr::error::{ErrorKind, Result};
+use repr::{RelationDesc, Row, SqlError, SqlState, SqlType, Timestamp};
+use session::adapter::read_point::ReadPoint;
+use session::adapter::subscriptions::{Digest, Step};
+use session::rights::{self, Admission};
+use session::statement::prepared::Source;
+use session::statement::setting_params::SettingParams;
+use session::statement::values::{StatementValues, with_values};
+use session::weak_map::WeakMap;
+use session::{Attempt, limits};
+use std::sync::Arc;
+use syntax::ast::{QueryStatement, Statement, Subscribe, SubscribeRelation};
+
+/// The size of a result, and of the memory for computing it.
+pub const RESULT_BYTES_MAX: usize = 64 << 20;
+
+/// The plans that the sockets of a node use, by text, session settings, and versions of the catalog and
+/// of the usable indexes.
+#[derive(Default)]
+pub struct LivePlans(WeakMap<(Arc<str>, [u64; 3]), LivePlan>);
+
+pub struct LivePlan {
+    pub text: Arc<str>,
+    pub desc: RelationDesc,
+    /// See [`planner::plans::SubscribePlan::order_by`].
+    pub order_by: Vec<ColumnOrder>,
+    shared: Arc<SharedPlan>,
+    param_types: Vec<SqlType>,
+    setting_params: Option<Arc<SettingParams>>,
+    admission: Mutex<Admission>,
+    /// The plan contains a value such as `now()`, so no other subscription may use it.
+    is_volatile: bool,
+    _memory: Option<Reservation>,
+}
+
+/// A plan with the parameters and settings of one subscriber.
+pub struct BoundLiveQuery {
+    plan: Arc<LivePlan>,
+    params: Vec<(Row, SqlType)>,
+    identity: Digest,
+}
+
+/// A subscription with its first rows.
+pub struct Started {
+    pub query: LiveQuery,
+    /// The whole result, or if `is_resumed` the changes since the client's token.
+    pub rows: Rows,
+    pub is_resumed: bool,
+    pub fingerprint: Fingerprint,
+    pub memory: Option<Reservation>,
+}
+
+pub struct LiveQuery {
+    plan: Arc<LivePlan>,
+    follower: Follower,
+    identity: Digest,
+}
+
+impl LivePlans {
+    /// Plans a query unless another socket has, and binds parameters in text format.
+    pub fn bind(
+        &self,
+        attempt: &mut Attempt<'_>,
+        text: &Arc<str>,
+        values: &[Option<Bytes>],
+        point: &ReadPoint,
+    ) -> Result<BoundLiveQuery> {
+        let catalog = point.state.catalog();
+        let key = (
+            Arc::clone(text),
+            [
+                attempt.context.plan_key(catalog),
+                catalog.version,
+                attempt.adapter.clusters.indexes_version(),
+            ],
+        );
+        let mut plan = match self.0.get(&key) {
+            Some(plan) => plan,
+            None => match LivePlan::new(attempt, text, point, true)? {
+                plan if plan.is_volatile => Arc::new(plan),
+                plan => self.0.get_or_insert(key, |_| true, || plan),
+            },
+        };
+        if values.len() != plan.param_types.len() {
+            let message = format!(
+                "{} parameters are given, but {} are required",
+                values.len(),
+                plan.param_types.len()
+            );
+            return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, message));
+        }
+        let given = limits::statement_limits(attempt)
+            .compute(|| decode_params(attempt, &plan.param_types, &[], values))?;
+        let given = named_params(attempt.context, attempt.txn, &given, point)?;
+        let params = match complete_params(attempt, plan.setting_params.as_ref(), &given) {
+            Some(all) => all.to_vec(),
+            None => {
+                plan = Arc::new(LivePlan::new(attempt, text, point, false)?);
+                given.to_vec()
+            }
+        };
+        let identity = resume::identity_of(
+            sharing_key(&plan.shared, &params),
+            &plan.desc,
+            &attempt.context.settings,
+        );
+        Ok(BoundLiveQuery {
+            plan,
+            params,
+            identity,
+        })
+    }
+}
+
+impl LivePlan {
+    /// `lifts_settings`: expressions over settings become parameters instead of constants.
+    fn new(
+        attempt: &Attempt<'_>,
+        text: &Arc<str>,
+        point: &ReadPoint,
+        lifts_settings: bool,
+    ) -> Result<LivePlan> {
+        let _running = attempt.cancel.running(limits::statement_timeout(attempt));
+        let (prepared, mut is_volatile) =
+            prepare::preparer(attempt).plan(point, parse(attempt, text)?, Sources::Any)?;
+        let Some(Plan::Query(QueryPlan::Subscribe(plan))) = prepared.compiled.plan() else {
+            return Err(not_a_query());
+        };
+        let (catalog, mut setting_params) = (
+            point.state.catalog(),
+            SettingParams::after(prepared.param_types.len()),
+        );
+        let optimize = |values: &StatementValues<'_>| {
+            let definition = Definition::new(plan, catalog, values, |query| {
+                if lifts_settings {
+                    setting_params.lift(query);
+                }
+                is_volatile |= values.put_into(query);
+            })?;
+            check_usage(definition.cluster, values.view)?;
+            SharedPlan::new(
+                definition,
+                attempt.context.execution(),
+                attempt.adapter,
+                &point.state,
+            )
+        };
+        let (shared, memory) = host::block_in_place(|| {
+            plan::budget::within(Arc::clone(attempt.cancel) as _, || {
+                with_values(attempt, catalog, optimize).0
+            })
+        })?;
+        // If the evaluation of a constant was cancelled, the plan has an error in its place.
+        attempt.cancel.check()?;
+        let shared = shared?.ok_or_else(|| {
+            SqlError::unsupported(
+                "a subscription to the catalog",
+                "Query system relations with POST /sql.",
+            )
+        })?;
+        Ok(LivePlan {
+            text: Arc::clone(text),
+            desc: plan.desc.clone(),
+            order_by: plan.order_by.clone(),
+            shared: Arc::new(shared),
+            param_types: prepared.param_types.clone(),
+            setting_params: (!setting_params.is_empty()).then(|| Arc::new(setting_params)),
+            admission: rights::admission(
+                attempt.context,
+                attempt.txn,
+                plan.mir.depends_on(),
+                point,
+            )?
+            .into(),
+            is_volatile,
+            _memory: memory,
+        })
+    }
+}
+
+/// The text as a SUBSCRIBE statement.
+fn parse(attempt: &Attempt<'_>, text: &str) -> Result<Source> {
+    let Ok([parsed]) = <[_; 1]>::try_from(prepare::parse(attempt, text)?) else {
+        return Err(not_a_query());
+    };
+    let relation = match &*parsed.statement {
+        Statement::Query(QueryStatement { query, as_of: None }) => {
+            SubscribeRelation::Query(query.clone())
+        }
+        Statement::Subscribe(Subscribe {
+            relation,
+            envelope: None,
+            options,
+            as_of: None,
+            up_to: None,
+        }) if options.is_empty() => relation.clone(),
+        _ => return Err(not_a_query()),
+    };
+    let subscribe = Subscribe {
+        relation,
+        envelope: None,
+        options: vec![],
+        as_of: None,
+        up_to: None,
+    };
+    Ok(Source::new(
+        Statement::Subscribe(subscribe).into_shared(),
+        parsed.clauses,
+        text,
+        vec![],
+    ))
+}
+
+fn not_a_query() -> SqlError {
+    SqlError::unsupported(
+        "this statement on a socket",
+        "Send one query without AS OF. GET /subscribe takes SUBSCRIBE with options, and POST /sql other statements.",
+    )
+}
+
+impl BoundLiveQuery {
+    pub fn plan(&self) -> &LivePlan {
+        &self.plan
+    }
+
+    /// Starts at the read point `now`. If the client's token cannot be used, it gets the whole result.
+    pub fn start(
+        self,
+        subscriber: Arc<Subscriber>,
+        token: Option<ResumeToken>,
+        now: Timestamp,
+    ) -> BoxFuture<'static, Result<Started, Interruption>> {
+        Box::pin(async move {
+            let (token, fingerprint) = {
+                let state = subscriber.adapter().env.storage().view();
+                (
+                    token.filter(|token| {
+                        token.time <= now && resume::is_genuine(&state, self.identity, *token)
+                    }),
+                    resume::fingerprint(&state, self.identity, now),
+                )
+            };
+            let _lease = subscriber
+                .adapter()
+                .leases
+                .subscribe(token.map_or(now, |token| token.time));
+            let query_at = |time| LiveQuery {
+                plan: Arc::clone(&self.plan),
+                follower: Follower::new(&subscriber, &self.plan.shared, self.params.clone(), time),
+                identity: self.identity,
+            };
+            // A new dataflow is admitted only after the query has run within its limits.
+            if let Some(token) = token.filter(|_| self.plan.shared.needs_dataflow.is_none()) {
+                let mut query = query_at(token.time);
+                if let Ok((rows, memory)) = query.catch_up(now).await {
+                    return Ok(Started {
+                        query,
+                        rows,
+                        is_resumed: true,
+                        fingerprint,
+                        memory,
+                    });
+                }
+            }
+            let mut query = query_at(now);
+            let (rows, memory) = query
+                .follower
+                .start(Some(RESULT_BYTES_MAX))
+                .await
+                .map_err(explain_limit)?;
+            Ok(Started {
+                query,
+                rows,
+                is_resumed: false,
+                fingerprint,
+                memory,
+            })
+        })
+    }
+}
+
+fn explain_limit(interruption: Interruption) -> Interruption {
+    let detail = match &interruption {
+        Interruption::Unavailable(error) if is_out_of_work(error) => {
+            Some("It handles many more rows than its inputs have.".to_owned())
+        }
+        Interruption::Unavailable(error) if error.kind() == ErrorKind::OutOfMemory => {
+            error.detail.clone()
+        }
+        Interruption::Outdated | Interruption::Unavailable(_) | Interruption::Failed(_) => {
+            return interruption;
+        }
+    };
+    let error = SqlError::new(
+        SqlState::PROGRAM_LIMIT_EXCEEDED,
+        "the query is too large for a socket",
+    );
+    Interruption::Failed(
+        error
+            .with_detail(detail.unwrap_or_default())
+            .with_hint("Add WHERE or LIMIT, or subscribe to a materialized view."),
+    )
+}
+
+impl LiveQuery {
+    pub fn plan(&self) -> &LivePlan {
+        &self.plan
+    }
+
+    /// Whether the two have the same rows at every time.
+    pub fn is_same(&self, other: &BoundLiveQuery) -> bool {
+        self.identity == other.identity
+    }
+
+    /// The changes before this time have been returned.
+    pub fn upper(&self) -> Timestamp {
+        self.follower.upper()
+    }
+
+    /// The time of the first change that may concern the result, and has not been returned.
+    pub fn first_hit(&self) -> Option<Timestamp> {
+        self.follower.first_hit()
+    }
+
+    /// Waits until the changes through `time` can be computed. Returns the time before which all can.
+    /// Cancel-safe.
+    pub async fn reach(&self, time: Timestamp) -> Result<Timestamp, Interruption> {
+        self.follower.reach(time).await
+    }
+
+    /// # Errors
+    /// If the relations, or the role's rights to them, have changed.
+    pub fn check(&self, catalog: &Catalog) -> Result<(), Interruption> {
+        let is_valid = self.plan.shared.is_current(catalog)
+            && self.plan.admission.lock().check(catalog).is_ok();
+        if is_valid {
+            Ok(())
+        } else {
+            Err(Interruption::Outdated)
+        }
+    }
+
+    /// The next changes before `until`, which [`LiveQuery::reach`] has returned. `None`: there are no more.
+    pub async fn step(&mut self, until: Timestamp) -> Result<Option<Arc<Step>>, Interruption> {
+        self.follower.step(until, Timestamps::Merged).await
+    }
+
+    async fn catch_up(
+        &mut self,
+        now: Timestamp,
+    ) -> Result<(Rows, Option<Reservation>), Interruption> {
+        self.follower.start(None).await?;
+        self.reach(now).await?;
+        let mut rows = vec![];
+        while let Some(step) = self.step(now + 1).await? {
+            rows.extend_from_slice(&step.changes);
+        }
+        self.follower.consolidated(rows)
+    }
+}

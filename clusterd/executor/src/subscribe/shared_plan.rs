@@ -1,0 +1,340 @@
+//! The plan of a subscription that follows streams. Subscribers with any parameters can share it.
+
+use super::definition::{Definition, Interval};
+use super::query::Query;
+use crate::prepare::compile::ViewDefinitions;
+use catalog::{Catalog, Item};
+use optimizer::optimize::{
+    CatalogOracle, Execution, QueryInputs, SelectOptions, SelectPath, optimize_interpreted,
+    row_by_row,
+};
+use plan::mir::Id;
+use plan::scalar::EvalCtx;
+use plan::{Mfp, Mir};
+use planner::mir::bind_settings;
+use planner::mir::time::reads_time;
+use repr::error::Result;
+use repr::{ClusterId, GlobalId, ShardId, Timestamp};
+use session::adapter::Adapter;
+use session::adapter::subscriptions::{Digest, Stream, digest};
+use state::State;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+pub(super) struct SharedPlan {
+    pub definition: Definition,
+    /// Optimized for the batch executor.
+    pub mir: Arc<Mir>,
+    pub indexes: QueryInputs,
+    pub ctx: EvalCtx,
+    pub inputs: Vec<Input>,
+    /// Set if only a dataflow can tell the changes of the query.
+    pub needs_dataflow: Option<&'static str>,
+    /// The first time at which the inputs have the definitions of the plan.
+    pub since: Timestamp,
+    /// Plans with equal digests have equal rows.
+    pub digest: Digest,
+    /// The objects that the query reads, also through views, with their indexes.
+    items: Vec<Arc<Item>>,
+    /// The last version of the catalog in which these were unchanged.
+    current_at: AtomicU64,
+}
+
+/// A relation whose stream the subscribers watch.
+pub(super) struct Input {
+    pub id: GlobalId,
+    /// Set if the query over changes of this relation gives the changes of the result: the other
+    /// relations, which such a run reads.
+    pub delta: Option<QueryInputs>,
+    get: Mir,
+    /// The table, or the object whose arrangement the stream reads.
+    source: GlobalId,
+    cluster: ClusterId,
+    stream_key: Digest,
+}
+
+impl SharedPlan {
+    /// `None` if the batch executor cannot run the query without a session. `state` has the
+    /// definition's catalog.
+    pub fn new(
+        definition: Definition,
+        execution: Execution,
+        adapter: &Adapter,
+        state: &State,
+    ) -> Result<Option<SharedPlan>> {
+        let Some((mut mir, mut indexes)) = optimize(&definition, adapter)? else {
+            return Ok(None);
+        };
+        bind_settings(&mut mir, &definition.format);
+        // A run would have to wait for the arrangements of a table, whose rows are on this node anyway.
+        indexes
+            .values_mut()
+            .filter(|of| of.stored.is_some())
+            .for_each(|of| of.arrangements.clear());
+        let catalog = &definition.catalog;
+        let input = |id: &GlobalId| {
+            Input::new(
+                *id,
+                &mir,
+                &indexes,
+                &definition,
+                execution != Execution::Interpreter,
+            )
+        };
+        let Some(inputs) = indexes.keys().map(input).collect::<Option<Vec<_>>>() else {
+            return Ok(None);
+        };
+        let created = inputs
+            .iter()
+            .filter_map(|input| Some(catalog.item(input.source)?.plan()?.as_of));
+        let filled = indexes
+            .values()
+            .filter_map(|of| Some(state.shard(of.stored.as_ref()?.shard)?.layout().filled()));
+        let needs_dataflow = [
+            (
+                execution == Execution::Dataflow,
+                "clusterd.execution is 'dataflow'",
+            ),
+            (reads_time(&mir), "its rows depend on the time"),
+            (mir.is_recursive(), "it is recursive"),
+        ];
+        let items = items_of(&definition, catalog);
+        Ok(Some(SharedPlan {
+            needs_dataflow: needs_dataflow
+                .into_iter()
+                .find_map(|(applies, reason)| applies.then_some(reason)),
+            since: created.chain(filled).max().unwrap_or(0),
+            digest: digest(&(
+                &mir,
+                definition.cluster,
+                Vec::from_iter(items.iter().map(|item| version_of(item))),
+            )),
+            current_at: catalog.version.into(),
+            ctx: EvalCtx::new(definition.format),
+            mir: Arc::new(mir),
+            indexes,
+            inputs,
+            items,
+            definition,
+        }))
+    }
+
+    /// Whether the query's relations and their indexes are as they were when it was planned.
+    pub fn is_current(&self, catalog: &Catalog) -> bool {
+        if catalog.version <= self.current_at.load(Ordering::Relaxed) {
+            return true;
+        }
+        let now = items_of(&self.definition, catalog);
+        let is_current = now
+            .iter()
+            .map(|item| version_of(item))
+            .eq(self.items.iter().map(|item| version_of(item)));
+        if is_current {
+            self.current_at
+                .fetch_max(catalog.version, Ordering::Relaxed);
+        }
+        is_current
+    }
+
+    /// The views and indexes whose dataflows are no longer those of the plan.
+    pub fn lost_arrangements(&self, catalog: &Catalog) -> BTreeSet<GlobalId> {
+        let dataflow = |item: &Item| item.plan().map(|plan| (plan.hash, plan.as_of));
+        let lost = self
+            .items
+            .iter()
+            .filter(|old| dataflow(old) != catalog.item(old.id).and_then(|new| dataflow(new)));
+        lost.map(|item| item.id).collect()
+    }
+
+    /// Why a SUBSCRIBE with this plan gets a dataflow of its own, if it does.
+    pub fn reason_for_dataflow(&self) -> Option<&'static str> {
+        let catalog = &self.definition.catalog;
+        let is_constant = |input: &Input| {
+            catalog
+                .item(input.source)
+                .and_then(|item| item.plan())
+                .is_some_and(|plan| plan.shards.is_empty())
+        };
+        let is_stopped = |input: &Input| {
+            catalog
+                .clusters
+                .get(&input.cluster)
+                .is_none_or(|cluster| cluster.replicas.is_empty())
+        };
+        self.needs_dataflow
+            .or_else(|| {
+                self.inputs
+                    .iter()
+                    .all(is_constant)
+                    .then_some("it reads no table")
+            })
+            .or_else(|| {
+                self.inputs
+                    .iter()
+                    .any(is_stopped)
+                    .then_some("a cluster that it reads has no replica")
+            })
+    }
+
+    /// Whether the query only filters and maps the rows of one relation.
+    pub fn is_row_by_row(&self) -> bool {
+        matches!(Mfp::base_of(&self.mir), Mir::Get { .. }) && !reads_time(&self.mir)
+    }
+
+    /// The table and the block, if a scan can give the rows one by one. Different rows of the table
+    /// must stay different, or their counts would have to be added up.
+    pub fn as_table_scan(&self) -> Option<(ShardId, Mfp)> {
+        let stored = self
+            .indexes
+            .values()
+            .next()?
+            .stored
+            .as_ref()
+            .filter(|_| self.is_row_by_row())?;
+        let mfp = Arc::unwrap_or_clone(row_by_row(&self.mir)?);
+        let keeps_all = (0..mfp.input_arity).all(|column| mfp.projection.contains(&column));
+        (keeps_all || !self.mir.keys().is_empty()).then_some((stored.shard, mfp))
+    }
+
+    /// The node's stream of an input. A new one has the changes after `as_of`.
+    pub fn stream(
+        &self,
+        input: &Input,
+        adapter: &Arc<Adapter>,
+        as_of: Timestamp,
+    ) -> Result<Arc<Stream>> {
+        Stream::open(adapter, input.stream_key, || {
+            let whole = Definition {
+                query: Arc::new(input.get.clone()),
+                types: input.get.types(),
+                cluster: input.cluster,
+                ..self.definition.clone()
+            };
+            let indexes = whole
+                .catalog
+                .indexes_on(input.id)
+                .map(|(index, _)| index.id);
+            let (skipped, interval) = (
+                indexes.filter(|id| *id != input.source).collect(),
+                Interval::after(as_of),
+            );
+            // The stream need not outlast a constraint, because its subscribers plan again then.
+            let query = Query {
+                is_past: true,
+                ..whole.to_query(adapter, interval, skipped)
+            };
+            Ok((
+                whole.stage_of(query.plan(&whole.catalog, adapter)?, interval),
+                None,
+            ))
+        })
+    }
+}
+
+impl Input {
+    fn new(
+        id: GlobalId,
+        mir: &Mir,
+        indexes: &QueryInputs,
+        definition: &Definition,
+        allows_deltas: bool,
+    ) -> Option<Input> {
+        let mut reads = vec![];
+        mir.visit(&mut |node| reads.extend(is_get(node, id).then_some(node)));
+        let (source, cluster) = indexes[&id]
+            .arrangements
+            .first()
+            .map_or((id, definition.cluster), |of| (of.export, of.cluster));
+        let others = || {
+            indexes
+                .iter()
+                .filter(|(other, _)| **other != id)
+                .map(|(other, of)| (*other, of.clone()))
+                .collect()
+        };
+        let get = Mir::clone(reads.first()?);
+        Some(Input {
+            id,
+            delta: (allows_deltas && reads.len() == 1 && is_linear(mir, id)).then(others),
+            stream_key: digest(&(
+                version_of(definition.catalog.item(source)?),
+                cluster,
+                get.arity(),
+            )),
+            get,
+            source,
+            cluster,
+        })
+    }
+}
+
+fn optimize(definition: &Definition, adapter: &Adapter) -> Result<Option<(Mir, QueryInputs)>> {
+    let (definitions, built) = (
+        ViewDefinitions::maintained(definition.any_time),
+        adapter.clusters.built_indexes(),
+    );
+    let mut oracle = CatalogOracle::new(&definition.catalog, &definitions);
+    oracle.built = Some(&built.indexes);
+    let options = SelectOptions {
+        cluster: definition.cluster,
+        execution: Execution::Auto,
+        inline_materialized: false,
+        reads_past: false,
+        transient: adapter.transient_id(),
+        rows_max: None,
+    };
+    let exec = optimize_interpreted(Mir::clone(&definition.query), &oracle, &options)?;
+    let Some(SelectPath::Interpret { mir, inputs }) = exec.map(|exec| exec.path) else {
+        return Ok(None);
+    };
+    Ok(Some((
+        Arc::unwrap_or_clone(mir),
+        Arc::unwrap_or_clone(inputs),
+    )))
+}
+
+fn items_of(definition: &Definition, catalog: &Catalog) -> Vec<Arc<Item>> {
+    let relations = catalog.with_inputs(&definition.named | &definition.query.depends_on());
+    let indexes = Vec::from_iter(
+        relations
+            .iter()
+            .flat_map(|item| catalog.indexes_on(item.id))
+            .map(|(index, _)| index),
+    );
+    relations.into_iter().chain(indexes).cloned().collect()
+}
+
+fn version_of(item: &Item) -> (GlobalId, u64, Option<(u64, Timestamp)>) {
+    (
+        item.id,
+        item.version,
+        item.plan().map(|plan| (plan.hash, plan.as_of)),
+    )
+}
+
+pub(super) fn is_get(mir: &Mir, relation: GlobalId) -> bool {
+    matches!(mir, Mir::Get { id: Id::Global(id), .. } if *id == relation)
+}
+
+/// Whether a read of the relation is below only operators that treat each of its rows by itself.
+fn is_linear(mir: &Mir, id: GlobalId) -> bool {
+    match mir {
+        Mir::Get { .. } => is_get(mir, id),
+        Mir::Let { body, .. } => is_linear(body, id),
+        Mir::Project { .. }
+        | Mir::Map { .. }
+        | Mir::Filter { .. }
+        | Mir::FlatMap { .. }
+        | Mir::ArrangeBy { .. }
+        | Mir::Join { .. } => mir.children().into_iter().any(|child| is_linear(child, id)),
+        Mir::Constant { .. }
+        | Mir::Reduce { .. }
+        | Mir::TopK { .. }
+        | Mir::Negate { .. }
+        | Mir::Threshold { .. }
+        | Mir::Union { .. }
+        | Mir::Recursive { .. }
+        | Mir::Window { .. } => false,
+    }
+}

@@ -1,0 +1,343 @@
+//! Records the key ranges that a query reads. While no row in them changes, the query has the same
+//! result: a run over the new state could make the same choices, and would see the same rows.
+//!
+//! A read of an index is recorded as its span, also if that is empty, and only up to the row at which
+//! it stops. A scan has no span, so the filters on its relation stand in for one:
+//!
+//! ```text
+//! team = 7 ORDER BY at LIMIT 2, by an index on (team, at)     (7) <= (team, at) <= (7, second at)
+//! owner = 'ann' AND done, without an index                    (owner, done) = ('ann', true)
+//! ```
+//!
+//! Counts and samples are not recorded, because they decide only how the result is computed.
+
+use crate::access::Stored;
+use crate::build::with_constants_folded;
+use crate::expressions::conditions;
+use crate::spans::{Edge, OuterRow, SpanFinder};
+use crate::{
+    Index, Next, OpenIndex, OpenedIndex, Parts, Relations, RemoteQuery, RowSink, Search, Span,
+};
+use plan::scalar::EvalCtx;
+use plan::{Mfp, Mir, ScalarExpr};
+use repr::{ColumnType, Datum, Diff, GlobalId, Row, RowArena, RowRef, SqlError};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// With more ranges, a relation counts as scanned.
+const RANGES_MAX: usize = 1_000;
+/// The most columns in the key of a range that comes from a filter.
+const FILTER_COLUMNS_MAX: usize = 3;
+
+/// The ranges of each relation that was read.
+pub type ReadSet = BTreeMap<GlobalId, Vec<KeyRange>>;
+
+/// The rows of a relation whose key lies in a span.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyRange {
+    /// Only the parts for which an end of the span has a value.
+    key: Box<[ScalarExpr]>,
+    span: Span,
+}
+
+impl KeyRange {
+    /// All rows.
+    pub fn all() -> KeyRange {
+        KeyRange::new(&[], Span::all())
+    }
+
+    fn new(key: &[ScalarExpr], span: Span) -> KeyRange {
+        let parts = span.start.prefix.arity().max(span.end.prefix.arity());
+        KeyRange {
+            key: key[..parts].into(),
+            span,
+        }
+    }
+
+    /// The leading parts of the key that have one value in the whole range.
+    pub fn equal_parts(&self) -> &[ScalarExpr] {
+        &self.key[..self.span.fixed()]
+    }
+
+    /// The values of [`KeyRange::equal_parts`].
+    pub fn equal_values(&self) -> impl Iterator<Item = Datum<'_>> {
+        self.span.start.prefix.iter().take(self.span.fixed())
+    }
+
+    /// A row whose key cannot be computed lies in every range.
+    pub fn contains(&self, row: &Row) -> bool {
+        KeyRange::with_key(&self.key, row, |key| self.span.contains(key)).unwrap_or(true)
+    }
+
+    /// Calls `f` with the values that these parts have for a row. `None` if one of them fails.
+    pub fn with_key<T>(
+        parts: &[ScalarExpr],
+        row: &Row,
+        f: impl FnOnce(&[Datum<'_>]) -> T,
+    ) -> Option<T> {
+        let arena = RowArena::new();
+        let values = parts.iter().map(|part| match part.as_column() {
+            Some(column) => Some(row.column(column)),
+            None => plan::guarded(|| part.eval(&EvalCtx::default(), &row.unpack(), &arena)).ok(),
+        });
+        Some(f(&values.collect::<Option<Vec<_>>>()?))
+    }
+}
+
+/// Ranges that contain all rows of a relation which pass the filters directly above its reads.
+pub fn filtered_ranges(plan: &Mir, id: GlobalId, ctx: &EvalCtx) -> Vec<KeyRange> {
+    let (mut ranges, mut waiting) = (vec![], vec![plan]);
+    while let Some(plan) = waiting.pop() {
+        let base = Mfp::base_of(plan);
+        match Stored::of(base) {
+            Some(stored) if stored.id == id => {
+                let block = with_constants_folded(Mfp::extract_from(plan).0, ctx);
+                ranges.extend(ranges_of_filter(&conditions(&block), stored.types));
+            }
+            Some(_) => {}
+            None => waiting.extend(base.children()),
+        }
+    }
+    if ranges.len() > RANGES_MAX {
+        vec![KeyRange::all()]
+    } else {
+        ranges
+    }
+}
+
+/// The spans of an imagined index, whose first columns are those that are compared for equality.
+fn ranges_of_filter(conditions: &[ScalarExpr], types: &[ColumnType]) -> Vec<KeyRange> {
+    let spans = |key: &[ScalarExpr]| SpanFinder::new(key, types).spans(conditions, OuterRow::NONE);
+    let columns: BTreeSet<usize> = conditions.iter().flat_map(ScalarExpr::support).collect();
+    let mut narrowed = Vec::from_iter(columns.into_iter().filter_map(|column| {
+        let own = spans(&[ScalarExpr::Column(column)]);
+        let is_range = own.spans.iter().any(|span| span.fixed() == 0);
+        own.narrows.then_some((is_range, own.spans.len(), column))
+    }));
+    narrowed.sort_unstable();
+    narrowed.truncate(FILTER_COLUMNS_MAX);
+    let key = Vec::from_iter(
+        narrowed
+            .into_iter()
+            .map(|(.., column)| ScalarExpr::Column(column)),
+    );
+    if key.is_empty() {
+        return vec![KeyRange::all()];
+    }
+    spans(&key)
+        .spans
+        .into_iter()
+        .map(|span| KeyRange::new(&key, span))
+        .collect()
+}
+
+/// Relations that record the reads of one run.
+pub struct ReadRecorder<'r> {
+    relations: &'r dyn Relations,
+    ctx: &'r EvalCtx,
+    reads: Reads,
+}
+
+#[derive(Default)]
+struct Reads {
+    /// `None`: the relation was scanned.
+    ranges: Mutex<BTreeMap<GlobalId, Option<Vec<KeyRange>>>>,
+    rows: AtomicU64,
+}
+
+impl Reads {
+    fn note(&self, id: GlobalId, range: Option<KeyRange>, rows: u64) {
+        self.rows.fetch_add(rows, Ordering::Relaxed);
+        let mut all = self.ranges.lock().unwrap_or_else(PoisonError::into_inner);
+        match (all.entry(id).or_insert(Some(vec![])), range) {
+            (Some(ranges), Some(range)) if ranges.len() < RANGES_MAX => {
+                if !ranges.contains(&range) {
+                    ranges.push(range);
+                }
+            }
+            (ranges, _) => *ranges = None,
+        }
+    }
+}
+
+impl<'r> ReadRecorder<'r> {
+    pub fn new(relations: &'r dyn Relations, ctx: &'r EvalCtx) -> Self {
+        ReadRecorder {
+            relations,
+            ctx,
+            reads: Reads::default(),
+        }
+    }
+
+    /// About how many rows were read.
+    pub fn rows(&self) -> u64 {
+        self.reads.rows.load(Ordering::Relaxed)
+    }
+
+    /// `plan` is the one that has run.
+    pub fn finish(self, plan: &Mir) -> ReadSet {
+        let all = self
+            .reads
+            .ranges
+            .into_inner()
+            .unwrap_or_else(PoisonError::into_inner);
+        let of_scan = |id| filtered_ranges(plan, id, self.ctx);
+        all.into_iter()
+            .map(|(id, ranges)| (id, ranges.unwrap_or_else(|| of_scan(id))))
+            .collect()
+    }
+}
+
+impl Relations for ReadRecorder<'_> {
+    fn size(&self, id: GlobalId) -> Result<u64, SqlError> {
+        self.relations.size(id)
+    }
+
+    fn scan(&self, id: GlobalId, sink: RowSink<'_>) -> Result<Next, SqlError> {
+        self.reads.note(id, None, self.size(id)?);
+        self.relations.scan(id, sink)
+    }
+
+    fn parts<'a>(&'a self, id: GlobalId) -> Result<Option<Box<dyn Parts + 'a>>, SqlError> {
+        let parts = self.relations.parts(id)?;
+        if parts.is_some() {
+            self.reads.note(id, None, self.size(id)?);
+        }
+        Ok(parts)
+    }
+
+    fn sample(&self, id: GlobalId, rows: usize, sink: RowSink<'_>) -> Result<(), SqlError> {
+        self.relations.sample(id, rows, sink)
+    }
+
+    fn indexes(&self, id: GlobalId) -> Cow<'_, [Index]> {
+        self.relations.indexes(id)
+    }
+
+    fn random_cost(&self, id: GlobalId) -> u64 {
+        self.relations.random_cost(id)
+    }
+
+    fn open<'a>(&'a self, id: GlobalId, index: usize) -> Result<OpenedIndex<'a>, SqlError> {
+        Ok(match self.relations.open(id, index)? {
+            OpenedIndex::Local(by) => {
+                let key = self.indexes(id)[index].key.clone();
+                OpenedIndex::Local(Box::new(RecordedIndex {
+                    by,
+                    id,
+                    key,
+                    reads: &self.reads,
+                }))
+            }
+            other @ (OpenedIndex::Remote | OpenedIndex::Unavailable) => other,
+        })
+    }
+
+    fn is_remote(&self, id: GlobalId) -> bool {
+        self.relations.is_remote(id)
+    }
+
+    fn fetch(&self, query: RemoteQuery) -> Result<Arc<Vec<(Row, Diff)>>, SqlError> {
+        for range in filtered_ranges(&query.plan, query.id, self.ctx) {
+            self.reads.note(query.id, Some(range), 1);
+        }
+        self.relations.fetch(query)
+    }
+
+    fn can_fetch_groups(&self) -> bool {
+        self.relations.can_fetch_groups()
+    }
+
+    fn has_pending_fetch(&self) -> bool {
+        self.relations.has_pending_fetch()
+    }
+}
+
+struct RecordedIndex<'a> {
+    by: Box<dyn OpenIndex + 'a>,
+    id: GlobalId,
+    key: Vec<ScalarExpr>,
+    reads: &'a Reads,
+}
+
+impl RecordedIndex<'_> {
+    fn note(&self, span: Span, rows: u64) {
+        if rows > 0 || !fault_injection::is("h120") {
+            self.reads
+                .note(self.id, Some(KeyRange::new(&self.key, span)), rows);
+        }
+    }
+
+    /// The span from the start of a read through the key of its last row. Computed parts are left
+    /// out, because the row may lack their columns.
+    fn through(&self, last: RowRef<'_>, backwards: bool) -> Span {
+        let columns = self.key.iter().map_while(ScalarExpr::as_column);
+        let edge = Edge {
+            prefix: Row::pack(columns.map(|column| last.column(column))),
+            is_after: !backwards,
+        };
+        if backwards {
+            Span {
+                start: edge,
+                ..Span::all()
+            }
+        } else {
+            Span {
+                end: edge,
+                ..Span::all()
+            }
+        }
+    }
+}
+
+impl OpenIndex for RecordedIndex<'_> {
+    fn select_columns(&mut self, columns: &dyn Fn() -> BTreeSet<usize>) {
+        let of_key = || self.key.iter().map_while(ScalarExpr::as_column);
+        self.by
+            .select_columns(&|| columns().into_iter().chain(of_key()).collect());
+    }
+
+    fn count(&self, span: &Span) -> Result<u64, SqlError> {
+        self.by.count(span)
+    }
+
+    fn scan(&self, span: &Span, backwards: bool, sink: RowSink<'_>) -> Result<Next, SqlError> {
+        let (mut rows, mut read) = (0, None);
+        let next = self.by.scan(span, backwards, &mut |row, diff| {
+            rows += 1;
+            let next = sink(row, diff);
+            if next != Ok(Next::More) {
+                read = span.intersect(&self.through(row, backwards));
+            }
+            next
+        });
+        self.note(read.unwrap_or_else(|| span.clone()), rows);
+        next
+    }
+
+    fn find(&self, key: RowRef<'_>, sink: RowSink<'_>) -> Result<Next, SqlError> {
+        let mut rows = 0;
+        let next = self.by.find(key, &mut |row, diff| {
+            rows += 1;
+            sink(row, diff)
+        });
+        self.note(Span::equal(key.to_row()), rows);
+        next
+    }
+
+    fn is_clustered(&self) -> bool {
+        self.by.is_clustered()
+    }
+
+    fn count_search(&self, search: Search<'_>) -> Result<Option<u64>, SqlError> {
+        self.by.count_search(search)
+    }
+
+    fn search(&self, search: Search<'_>, sink: RowSink<'_>) -> Result<Next, SqlError> {
+        self.reads
+            .note(self.id, None, self.count_search(search)?.unwrap_or(0));
+        self.by.search(search, sink)
+    }
+}
