@@ -135,8 +135,18 @@ async fn test(
 ) -> Result<History> {
     let seed = options.seed.unwrap_or_else(rand::random);
     say!("jepsen run: database {}, seed {seed}", scratch.name());
-    let chosen = if options.workload.is_empty() {
+    anyhow::ensure!(
+        !options.workload.contains(&Workload::Sockets),
+        "only jepsen mesh has the workload sockets"
+    );
+    let over_sql = Vec::from_iter(
         Workload::value_variants()
+            .iter()
+            .copied()
+            .filter(|workload| *workload != Workload::Sockets),
+    );
+    let chosen = if options.workload.is_empty() {
+        &over_sql
     } else {
         &options.workload[..]
     };

@@ -21,8 +21,10 @@ use crate::endpoint::Endpoint;
 use crate::history;
 use crate::history::check::{Verdict, analyze};
 use crate::parts::Parts;
+use crate::release::FeatureLevel;
 use crate::release::LevelOption;
 use crate::workloads::client::{Policy, Shared};
+use crate::workloads::sockets;
 use crate::workloads::{Workload, Workloads};
 use nemesis::{Field, Nemesis, processes};
 
@@ -112,11 +114,13 @@ impl Options {
             .collect()
     }
 
-    fn workloads(&self) -> Vec<Workload> {
+    fn workloads(&self, level: FeatureLevel) -> Vec<Workload> {
         let mut chosen = self.workload.clone();
         if chosen.is_empty() {
             chosen.extend(Workload::value_variants());
             chosen.retain(|workload| *workload != Workload::Views || self.processes.is_some());
+            chosen
+                .retain(|workload| *workload != Workload::Sockets || level != FeatureLevel::Below3);
         } else if !self.peace {
             chosen.push(Workload::Bank);
         }
@@ -213,7 +217,11 @@ async fn clients_and_faults(
         mesh.sql(0).await?.run(statement).await.context(statement)?;
     }
     let level = options.level.resolve(&mesh.sql(0).await?).await?;
-    let workloads = Workloads::new(&options.workloads(), "guest", seed);
+    let chosen = options.workloads(level);
+    let mut workloads = Workloads::new(&chosen, "guest", seed);
+    if chosen.contains(&Workload::Sockets) {
+        workloads.set_balancer(sockets::prepare(mesh).await?);
+    }
     let nodes = mesh
         .targets()
         .iter()

@@ -402,8 +402,18 @@ async fn one_world(sides: &mut Sides, options: &Options, dice: &mut Dice) -> Res
             history.changes.push(text.clone());
             sides.tally.changes += 1;
             if let Some(watchers) = &mut sides.watchers {
-                watchers
-                    .check(&text)
+                let tables = Vec::from_iter(
+                    world
+                        .tables
+                        .iter()
+                        .chain([&world.large])
+                        .map(|table| table.name.as_str()),
+                );
+                let checked = async {
+                    watchers.check(&text).await?;
+                    watchers.change_policy(&sides.subject, &tables).await
+                };
+                checked
                     .await
                     .with_context(|| script(&history, &queries[0]))?;
             }
@@ -439,6 +449,7 @@ async fn one_world(sides: &mut Sides, options: &Options, dice: &mut Dice) -> Res
             past = Some(sides.remember(change, &queries).await?);
         }
     }
+    sides.watchers.iter_mut().for_each(Watchers::leave);
     match past {
         Some(past) => sides.compare_past(&past, &history, &queries).await,
         None => Ok(()),

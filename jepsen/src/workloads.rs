@@ -22,9 +22,11 @@ mod predicates;
 mod ranges;
 mod register;
 mod rights;
+pub mod sockets;
 mod views;
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -63,6 +65,8 @@ pub enum Workload {
     Ids,
     Migrations,
     Pgbench,
+    /// Only in `jepsen mesh`.
+    Sockets,
 }
 
 impl Workload {
@@ -88,6 +92,7 @@ impl Workload {
             Workload::Ids => ids::SETUP,
             Workload::Migrations => migrations::SETUP,
             Workload::Pgbench => pgbench::SETUP,
+            Workload::Sockets => sockets::SETUP,
             Workload::Ddl | Workload::Follow | Workload::Views => "",
         }
     }
@@ -121,6 +126,11 @@ impl Workload {
                 ("write beside migrations", "ok"),
             ],
             Workload::Pgbench => &[("pgbench commit", "ok")],
+            Workload::Sockets => &[
+                ("comparison of a page", "ok"),
+                ("sync of a page", "ok"),
+                ("change of the board", "ok"),
+            ],
         }
     }
 
@@ -151,6 +161,7 @@ impl Workload {
             | Workload::Ddl
             | Workload::Follow
             | Workload::Views
+            | Workload::Sockets
             | Workload::Predicates => &[],
         }
     }
@@ -174,6 +185,7 @@ pub struct Workloads {
     ids: Arc<ids::Ids>,
     migrated: Arc<entries::NumberedWrites>,
     payments: Arc<entries::NumberedWrites>,
+    balancer: Option<SocketAddr>,
 }
 
 impl Workloads {
@@ -205,7 +217,13 @@ impl Workloads {
             ids: Arc::default(),
             migrated: Arc::default(),
             payments: Arc::default(),
+            balancer: None,
         }
+    }
+
+    /// Gives `sockets` the address in front of the HTTP ports.
+    pub fn set_balancer(&mut self, address: SocketAddr) {
+        self.balancer = Some(address);
     }
 
     fn setup_statements(&self) -> impl Iterator<Item = &'static str> {
@@ -245,7 +263,7 @@ impl Workloads {
         for workload in &self.chosen {
             let count = if *workload == Workload::Rights {
                 1 + shared.sessions_per_client()
-            } else if *workload == Workload::Migrations {
+            } else if matches!(workload, Workload::Migrations | Workload::Sockets) {
                 1 + clients
             } else {
                 clients
@@ -305,6 +323,12 @@ impl Workloads {
                         tasks.spawn(pgbench::run(shared, self.payments.clone(), number, seed))
                     }
                     Workload::Ddl | Workload::Follow | Workload::Views if number > 0 => break,
+                    Workload::Sockets if number == 0 => tasks.spawn(sockets::write(shared, seed)),
+                    Workload::Sockets => tasks.spawn(sockets::watch(
+                        shared,
+                        self.balancer.expect("the run has a balancer"),
+                        number,
+                    )),
                     Workload::Ddl => tasks.spawn(ddl::run(shared, number)),
                     Workload::Follow => tasks.spawn(follow::run(shared, number)),
                     Workload::Views => tasks.spawn(views::run(
@@ -412,6 +436,7 @@ impl Workloads {
             Workload::Entries => say!("{node} holds entries: {}", self.entries.check(sql).await?),
             Workload::Orders => say!("{node} holds {}", self.orders.check(sql).await?),
             Workload::Families => families::check(sql).await?,
+            Workload::Sockets => {}
             Workload::Contended => self.counter.check(sql).await?,
             Workload::Ranges => ranges::check(shared, sql).await?,
             Workload::Guarded => self.guarded.check(sql).await?,

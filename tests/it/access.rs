@@ -8,4 +8,5 @@ pub mod rights;
 mod row_security;
 mod secrets;
 mod strangers;
+mod tenants;
 pub mod tls;

@@ -50,13 +50,8 @@ impl Admission {
     }
 
     /// Whether row-level security applies to one of the relations.
-    pub fn is_restricted(&self) -> bool {
+    fn is_restricted(&self) -> bool {
         self.policies.is_restricted()
-    }
-
-    /// Whether a policy reads relations. The client must then not choose an earlier time.
-    pub fn has_subquery_policy(&self) -> bool {
-        self.policies.has_subquery()
     }
 
     /// The policies that applied when the read began.

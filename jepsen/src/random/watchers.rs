@@ -26,6 +26,8 @@ pub struct Watchers {
     answers: Vec<Answer>,
     watchers: Vec<Watcher>,
     dice: Dice,
+    /// The changes of policies on the current tables.
+    policies: Vec<String>,
     comparisons: usize,
 }
 
@@ -62,6 +64,7 @@ impl Watchers {
             answers: vec![],
             watchers: vec![],
             dice: Dice::new(!seed),
+            policies: vec![],
             comparisons: 0,
         })
     }
@@ -69,6 +72,11 @@ impl Watchers {
     /// Apart from the run's own, so that a seed gives the same tables and queries without subscribers.
     pub fn dice(&mut self) -> &mut Dice {
         &mut self.dice
+    }
+
+    /// Ends the subscriptions, before their tables are dropped.
+    pub fn leave(&mut self) {
+        (self.watchers, self.policies) = (vec![], vec![]);
     }
 
     /// Subscribes to these queries instead of the earlier ones.
@@ -123,14 +131,21 @@ impl Watchers {
         };
         for watcher in &mut self.watchers {
             let execution = watcher.execution;
-            let context = |kind| format!("a {kind} with execution {execution}, after: {change}");
+            let context = |kind| {
+                format!(
+                    "a {kind} with execution {execution}, after: {change}\npolicies: {:#?}",
+                    self.policies
+                )
+            };
             watcher
                 .check_socket(&expected)
                 .await
                 .with_context(|| context("socket"))?;
             match watcher.check_cursors(&expected).await {
                 Err(error)
-                    if change.starts_with("alter")
+                    if ["alter", "drop policy"]
+                        .iter()
+                        .any(|ddl| change.starts_with(ddl))
                         && error.downcast_ref().map(sqlstate).as_deref()
                             == Some(DEFINITION_CHANGED) =>
                 {
@@ -143,6 +158,31 @@ impl Watchers {
         }
         self.answers = after;
         Ok(())
+    }
+
+    /// Now and then gives one of these tables another policy, which may read the first one.
+    pub async fn change_policy(&mut self, owner: &Sql, tables: &[&str]) -> Result<()> {
+        if !self.dice.chance(25) {
+            return Ok(());
+        }
+        let (first, table, rest) = (
+            tables[0],
+            *self.dice.pick(&tables[1..]),
+            self.dice.range(0, 3),
+        );
+        let conditions = [
+            format!("k % 3 <> {rest}"),
+            format!("k in (select k from {first})"),
+            format!("not exists (select from {first} m where m.k = {table}.k + {rest})"),
+            "true".to_owned(),
+        ];
+        let change = format!(
+            "drop policy if exists random on {table}; alter table {table} enable row level security; create policy random on {table} using ({})",
+            self.dice.pick(&conditions)
+        );
+        must(owner, &change).await?;
+        self.policies.push(change.clone());
+        self.check(&change).await
     }
 
     /// Fails if a method has never run, because then a fallback has given the answers.

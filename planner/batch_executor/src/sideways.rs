@@ -12,8 +12,7 @@
 //!
 //! The join drops all rows with other keys anyway, so its result is the same.
 
-use super::Query;
-use super::access::Stored;
+use super::access::{Path, Stored};
 use super::anti::unarranged;
 use super::expressions::{as_call, conditions, is_constant, over_input, peeled};
 use super::join::Classes;
@@ -22,6 +21,7 @@ use super::pipeline::{Pipeline, RowBuffer};
 use super::restriction::{KeyOrigin, Restriction};
 use super::scope::Scope;
 use super::side::{From, Input};
+use super::{PathChoice, Query};
 use plan::mfp::Mfp;
 use plan::mir::{Id, Mir};
 use plan::scalar::ScalarExpr;
@@ -92,6 +92,13 @@ fn has_bounded_rows(plan: &Mir, scope: &Scope<'_>, depth: usize) -> bool {
     }
 }
 
+/// Whether a filter in the plan compares something with a constant for equality.
+fn selects_by_value(plan: &Mir) -> bool {
+    let selects = |e: &ScalarExpr| matches!(as_call(e), Some(("eq" | "any_eq", args)) if args.iter().any(is_constant));
+    matches!(plan, Mir::Filter { predicates, .. } if predicates.iter().any(selects))
+        || plan.children().into_iter().any(selects_by_value)
+}
+
 impl<'q> Query<'q> {
     /// The inputs of a join, each under its restriction. `None` if one of them has no rows.
     pub fn inputs(
@@ -122,7 +129,12 @@ impl<'q> Query<'q> {
             let has_keys = |at: usize| self.key_sources(at, &read, classes).next().is_some();
             let unrestricted = waiting.iter().filter(|at| !has_keys(**at));
             let unrestricted: Vec<usize> = unrestricted.copied().collect();
-            if !unrestricted.is_empty() && self.gather_one(&mut read, &unrestricted, classes)? {
+            // An input that selects its own rows can be computed first, and spare the others their scans.
+            let may_scan = self.env.paths != PathChoice::Indexes
+                || !unrestricted.iter().any(|at| selects_by_value(&plans[*at]));
+            if !unrestricted.is_empty()
+                && self.gather_one(&mut read, &unrestricted, classes, may_scan)?
+            {
                 continue;
             }
             let rank = |at: &usize| {
@@ -191,6 +203,7 @@ impl<'q> Query<'q> {
         read: &mut [Option<Input<'q>>],
         unrestricted: &[usize],
         classes: &Classes<'_>,
+        may_scan: bool,
     ) -> Result<bool, SqlError> {
         for at in 0..read.len() {
             let Some(From::Relation { stored, block, .. }) = read[at].as_ref().map(|of| &of.from)
@@ -200,6 +213,9 @@ impl<'q> Query<'q> {
             let (stored, keys) = (*stored, self.keys_for(at, read, classes));
             let block = keys.filter(block.clone());
             let access = self.access(stored, &conditions(&block))?;
+            if !may_scan && matches!(access.path, Path::Scan) {
+                continue;
+            }
             let is_tied = |other: &usize| classes.pairs(at, *other).next().is_some();
             if access.rows <= KEYS_MAX as u64
                 || unrestricted.iter().any(is_tied) && self.keeps_few(stored, &block)?

@@ -16,6 +16,7 @@ mod connect;
 mod etcd;
 mod goals;
 mod instructions;
+mod live;
 mod measure;
 mod memory;
 mod mesh;
@@ -98,6 +99,8 @@ enum Command {
     Storage(storage::Options),
     /// Views larger than memory: each kind of operator is built, updated, read and restarted.
     State(state::Options),
+    /// Subscriptions on sockets under a membership policy, beside PostgreSQL with LISTEN and a pool.
+    Live(live::Options),
 }
 
 #[tokio::main]
@@ -128,6 +131,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Careless(options) => careless::run(&options).await,
         Command::Steady(options) => steady::run(&options).await,
         Command::Mesh(options) => mesh::run(&options).await,
+        Command::Live(options) => live::run(&options).await,
         Command::Views(options) => views::run(&options).await,
         Command::Spellings(options) => spellings::run(&options).await,
         Command::Instructions(options) => instructions::run(&options).await,

@@ -319,7 +319,6 @@ fn errors_plans_and_history_show_no_hidden_values() {
             );
             all(&app, &["rollback"]).await;
         }
-        assert_eq!(app.state("subscribe numbers").await, "0A000");
 
         let query = "select * from cards where team = 20";
         assert!(

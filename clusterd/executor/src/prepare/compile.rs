@@ -73,9 +73,10 @@ impl<'a> ViewDefinitions<'a> {
         }
     }
 
-    /// For EXPLAIN, which shows functions such as `now()` in place of their values.
-    pub fn explained(current_user: &'a str) -> Self {
+    /// Applies the role's policies, and leaves functions such as `now()` in place of their values.
+    pub fn for_role(current_user: &'a str, any_time: bool) -> Self {
         ViewDefinitions {
+            any_time,
             current_user: Some(current_user),
             ..ViewDefinitions::default()
         }

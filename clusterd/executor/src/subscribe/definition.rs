@@ -54,7 +54,7 @@ impl Interval {
 }
 
 impl Definition {
-    /// Inlines plain views. `bind` then replaces values such as `now()` in the query.
+    /// Inlines plain views, with the policies of their inputs. `bind` then replaces values such as `now()` in the query.
     pub fn new(
         plan: &SubscribePlan,
         catalog: &Arc<Catalog>,
@@ -66,7 +66,7 @@ impl Definition {
             plan.as_of.is_some() || plan.resume.is_some(),
         );
         let (definitions, check) = (
-            ViewDefinitions::maintained(any_time),
+            ViewDefinitions::for_role(values.view.current_user, any_time),
             plan_check(values.cancel),
         );
         let mut oracle = CatalogOracle::new(catalog, &definitions);

@@ -17,7 +17,7 @@ use optimizer::optimize::Execution;
 use planner::plans::Envelope;
 use protocol::SubscribeBatch;
 use repr::error::Result;
-use repr::{GlobalId, Timestamp};
+use repr::{GlobalId, SqlError, Timestamp};
 use session::adapter::lease::SubscriptionLease;
 use session::adapter::subscriptions::DataflowPermit;
 use session::adapter::view_errors::with_view_name;
@@ -110,30 +110,8 @@ impl DriverConfig {
         };
         let work = async move {
             if let Err(error) = driver.run(beginning, started).await {
-                let (adapter, state) = (driver.config.subscriber.adapter(), driver.latest());
-                let named = driver
-                    .config
-                    .named
-                    .iter()
-                    .flat_map(|id| {
-                        state
-                            .catalog()
-                            .indexes_on(*id)
-                            .map(|(index, _)| index.id)
-                            .chain([*id])
-                    })
-                    .collect();
-                driver.queue.fail(
-                    Box::pin(with_view_name(
-                        error,
-                        adapter,
-                        state.catalog(),
-                        named,
-                        state.last_ts(),
-                    ))
-                    .await
-                    .into(),
-                );
+                let error = Box::pin(driver.for_client(error)).await;
+                driver.queue.fail(error.into());
             }
         };
         Producer {
@@ -428,6 +406,29 @@ impl Driver {
         let mut follower = Follower::new(subscriber, &plan, vec![], self.upper - 1);
         follower.start(None).await.ok()?;
         Some(follower)
+    }
+
+    /// Names the view that holds an error, unless the role may not see its message.
+    async fn for_client(&self, error: SqlError) -> SqlError {
+        let (adapter, state) = (self.config.subscriber.adapter(), self.latest());
+        let catalog = state.catalog();
+        let read = self
+            .config
+            .named
+            .iter()
+            .flat_map(|id| {
+                catalog
+                    .indexes_on(*id)
+                    .map(|(index, _)| index.id)
+                    .chain([*id])
+            })
+            .collect();
+        let error = with_view_name(error, adapter, catalog, read, state.last_ts()).await;
+        let mut admission = self.config.admission.lock();
+        admission
+            .check(catalog)
+            .err()
+            .unwrap_or_else(|| admission.policies().redact(error))
     }
 
     fn stage(

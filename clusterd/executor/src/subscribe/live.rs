@@ -135,6 +135,14 @@ impl LivePlans {
 }
 
 impl LivePlan {
+    /// The error of a view may quote rows that the role cannot see.
+    fn redact(&self, interruption: Interruption) -> Interruption {
+        let Interruption::Failed(error) = interruption else {
+            return interruption;
+        };
+        Interruption::Failed(self.admission.lock().policies().redact(error))
+    }
+
     /// `lifts_settings`: expressions over settings become parameters instead of constants.
     fn new(
         attempt: &Attempt<'_>,
@@ -289,7 +297,7 @@ impl BoundLiveQuery {
                 .follower
                 .start(Some(RESULT_BYTES_MAX))
                 .await
-                .map_err(explain_limit)?;
+                .map_err(|why| explain_limit(self.plan.redact(why)))?;
             Ok(Started {
                 query,
                 rows,
@@ -347,7 +355,10 @@ impl LiveQuery {
     /// Waits until the changes through `time` can be computed. Returns the time before which all can.
     /// Cancel-safe.
     pub async fn reach(&self, time: Timestamp) -> Result<Timestamp, Interruption> {
-        self.follower.reach(time).await
+        self.follower
+            .reach(time)
+            .await
+            .map_err(|why| self.plan.redact(why))
     }
 
     /// # Errors
@@ -364,7 +375,10 @@ impl LiveQuery {
 
     /// The next changes before `until`, which [`LiveQuery::reach`] has returned. `None`: there are no more.
     pub async fn step(&mut self, until: Timestamp) -> Result<Option<Arc<Step>>, Interruption> {
-        self.follower.step(until, Timestamps::Merged).await
+        self.follower
+            .step(until, Timestamps::Merged)
+            .await
+            .map_err(|why| self.plan.redact(why))
     }
 
     async fn catch_up(

@@ -327,6 +327,7 @@ fn is_linear(mir: &Mir, id: GlobalId) -> bool {
         | Mir::Filter { .. }
         | Mir::FlatMap { .. }
         | Mir::ArrangeBy { .. }
+        | Mir::Barrier { .. }
         | Mir::Join { .. } => mir.children().into_iter().any(|child| is_linear(child, id)),
         Mir::Constant { .. }
         | Mir::Reduce { .. }

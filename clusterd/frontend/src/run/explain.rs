@@ -190,7 +190,7 @@ fn explain_plan(attempt: &Attempt<'_>, explain: &ExplainPlan, point: &ReadPoint)
         return maintained.explain(attempt, explain.stage, point);
     }
     let catalog = Arc::clone(point.state.catalog());
-    let definitions = ViewDefinitions::explained(attempt.context.role());
+    let definitions = ViewDefinitions::for_role(attempt.context.role(), false);
     let built = attempt.adapter.clusters.built_indexes();
     let mut oracle = CatalogOracle::new(&catalog, &definitions);
     let check = plan_check(attempt.cancel);

@@ -145,7 +145,7 @@ fn grouped(keys: &[Vec<usize>], group_key: &[ScalarExpr]) -> Vec<Vec<usize>> {
         .collect()
 }
 
-/// A column that must equal a literal distinguishes no rows.
+/// A column that must equal a literal or a parameter distinguishes no rows.
 fn filtered(mut keys: Vec<Vec<usize>>, predicates: &[ScalarExpr]) -> Vec<Vec<usize>> {
     let mut fixed = BTreeSet::new();
     predicates.iter().for_each(|p| fixed_columns(p, &mut fixed));
@@ -162,8 +162,14 @@ fn fixed_columns(predicate: &ScalarExpr, fixed: &mut BTreeSet<usize>) {
         ("and", conjuncts) => conjuncts.iter().for_each(|p| fixed_columns(p, fixed)),
         (
             "eq",
-            [ScalarExpr::Column(c), ScalarExpr::Literal(Ok(_), _)]
-            | [ScalarExpr::Literal(Ok(_), _), ScalarExpr::Column(c)],
+            [
+                ScalarExpr::Column(c),
+                ScalarExpr::Literal(Ok(_), _) | ScalarExpr::Param(..),
+            ]
+            | [
+                ScalarExpr::Literal(Ok(_), _) | ScalarExpr::Param(..),
+                ScalarExpr::Column(c),
+            ],
         )
         | ("is_null", [ScalarExpr::Column(c)]) => {
             fixed.insert(*c);

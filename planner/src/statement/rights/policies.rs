@@ -45,12 +45,6 @@ impl AppliedPolicies {
         !self.conditions.is_empty()
     }
 
-    /// Whether a condition reads relations. It may then have admitted the role to more rows at an earlier
-    /// time.
-    pub fn has_subquery(&self) -> bool {
-        self.has_subquery
-    }
-
     /// Whether policies apply to a materialized view, whose errors may come from any of its rows.
     pub fn hides_errors(&self) -> bool {
         self.hides_errors
@@ -243,10 +237,6 @@ pub(super) fn check_plan(
             let message = format!("permission denied for EXPLAIN ANALYZE of \"{name}\"");
             Err(denied(message).with_detail("Its figures would count the rows that policies hide."))
         }
-        _ if policies.hides_errors && subscribes(plan) => Err(SqlError::unsupported(
-            "SUBSCRIBE under the policies of a materialized view",
-            "Subscribe to a query of its tables.",
-        )),
         _ if policies.has_subquery && reads_past(plan) => {
             let message = "cannot read an earlier time under a policy with a subquery";
             Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
@@ -268,20 +258,15 @@ fn makes_dataflow(plan: &DdlPlan) -> bool {
     )
 }
 
-/// The errors of a subscription do not pass through [`AppliedPolicies::redact`].
-fn subscribes(plan: &Plan) -> bool {
-    matches!(plan, Plan::Query(QueryPlan::Subscribe(_)))
-        || matches!(plan, Plan::Query(QueryPlan::CopyTo(copy)) if matches!(copy.source, CopyToSource::Subscribe(_)))
-        || matches!(plan, Plan::Query(QueryPlan::Declare(declare)) if matches!(declare.source, DeclareSource::Subscribe(_)))
-}
-
 /// Whether the client chooses a time that may lie before the statement.
 fn reads_past(plan: &Plan) -> bool {
     let of_select =
         |select: &SelectPlan| select.as_of.as_ref().is_some_and(|as_of| !as_of.at_least);
-    // A client can write any time into a resume token.
+    // A token with a fingerprint proves that the role has subscribed by its time.
     let of_subscribe = |subscribe: &SubscribePlan| {
-        subscribe.resume.is_some()
+        subscribe
+            .resume
+            .is_some_and(|token| token.fingerprint.is_none())
             || subscribe
                 .as_of
                 .as_ref()
