@@ -825,8 +825,9 @@ pg_tablespace_size(oid) int8 pg_tablespace_size_oid
 : The bytes of all relations and indexes in it.
 pg_relation_is_updatable(regclass,bool) int4 pg_relation_is_updatable
 pg_column_is_updatable(regclass,int2,bool) bool pg_column_is_updatable
-row_security_active(regclass) bool row_security_active
 : Whether it can be written. For a relation, 28 or 0.
+row_security_active(regclass) bool row_security_active
+: Whether [row-level security](row-security.md) restricts the current user.
 
 # Locks and notifications
 pg_advisory_lock(int8) void pg_advisory_lock_int8

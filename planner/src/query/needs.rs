@@ -52,8 +52,8 @@ pub(super) fn note_call(qcx: &QueryContext<'_>, function: GlobalId) -> Result<()
     note_of_call(qcx, needs)
 }
 
-/// Notes the needs of a call or of its body. No statement collects those of defaults, constraints
-/// and indexes, so they are checked at once.
+/// Notes the needs of a call or of its body. Those of defaults, constraints and indexes may reach
+/// no statement, so they are checked at once.
 pub(super) fn note_of_call(qcx: &QueryContext<'_>, mut needs: Needs) -> Result<(), SqlError> {
     qcx.noted.borrow_mut().needs.extend(&needs);
     let is_evaluated = qcx.inlining.mode == InlineMode::Definition && qcx.rewritten.is_none();

@@ -202,6 +202,12 @@ fn a_write_conflicts_with_the_deletion_of_its_membership() {
     run(async {
         let node = Node::start();
         let (admin, app) = (node.sql_after(SETUP).await, member(&node).await);
+        // A smaller table would be scanned, and checked as a whole.
+        all(
+            &admin,
+            &["insert into auth.members select n, n from generate_series(100, 1100) n"],
+        )
+        .await;
         for (deleted, outcome) in [(2, "00000"), (1, "40001")] {
             all(
                 &app,
@@ -408,7 +414,7 @@ fn policies_keep_lookups() {
             "explain physical plan for select title::int from cards where id = 1",
         )
         .await;
-        assert!(plan.contains("Lookup"), "{plan}");
+        assert!(plan.starts_with("Table lookup"), "{plan}");
     });
 }
 

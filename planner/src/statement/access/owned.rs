@@ -8,6 +8,7 @@ use crate::statement::ddl::drop::drop_all;
 use crate::statement::ddl::sequence::check_not_identity;
 use catalog::Subject;
 use catalog::grants::Grant;
+use repr::Notice;
 use repr::{GlobalId, RoleId, SchemaId, SqlError, SqlState};
 use std::collections::BTreeSet;
 use syntax::ast::sql::Ident;
@@ -113,15 +114,23 @@ pub(super) fn drop_owned(
     let mut dropped = drop_all(session, &drop, dropped, wanted, &[])?;
     let protected = catalog.security.keys().filter_map(|id| catalog.item(*id));
     for relation in protected.filter(|item| here.contains(&item.schema)) {
-        // A role must not free itself from a restrictive policy.
-        let policies = &catalog.security_of(relation.id).policies;
-        if policies
-            .iter()
-            .any(|policy| !policy.is_permissive && !policy.roles.is_disjoint(&by))
+        let mut policies = catalog.security_of(relation.id).policies.iter();
+        // Otherwise a role could free itself from a restrictive policy.
+        if session
+            .guard()?
+            .check_owner(Subject::Item(relation.id))
+            .is_ok()
         {
-            session.guard()?.check_owner(Subject::Item(relation.id))?;
+            dropped.drop_from_policies(catalog, relation.id, &by);
+        } else if policies.any(|policy| !policy.roles.is_disjoint(&by)) {
+            let message = format!(
+                "only the owner of \"{}\" can change its policies",
+                relation.name
+            );
+            dropped
+                .notices
+                .push(Notice::warning(SqlState::WARNING, message));
         }
-        dropped.drop_from_policies(catalog, relation.id, &by);
     }
     let mut plan = RolePlan::of_members("DROP OWNED");
     let is_gone = |on: &Subject| match on {

@@ -417,6 +417,7 @@ pub(crate) fn plan_default(
     )?;
     check_default_query(&planner, &typed.expr, statement.volatile_calls())?;
     statement.count_calls_from(&planner);
+    statement.add_needs(&planner.take_needs());
     planner
         .coercer()
         .coerce(typed, ty, crate::types::CastContext::Assignment)
