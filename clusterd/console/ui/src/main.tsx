@@ -1,4 +1,4 @@
-// The console. `server/` speaks to a node over one WebSocket, `facts/` has the queries of system relations, and
+// The console. `server/` speaks to a node over WebSockets, `facts/` has the queries of system relations, and
 // `pages/` shows their results with the parts in `components/`. `shell/` is what surrounds every page.
 import { render } from "preact";
 import { followAddress } from "./shell/address";

@@ -1,45 +1,30 @@
+import { RowSet } from "@clusterd/client/row-set";
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { errorOf } from "../src/facts/health";
 import { isolated } from "../src/lib/values";
 import { neighbourhood } from "../src/pages/catalog/neighbourhood";
-import { Collection, MARK_MS, ROWS_MAX } from "../src/pages/live/collection";
+import { MARK_MS, RecentChanges } from "../src/pages/live/recent-changes";
 import { objectProblems, storageProblems } from "../src/pages/overview/diagnosis";
 import { transactionAfter } from "../src/pages/sql/transaction";
 import { Patience } from "../src/server/patience";
 
 const change = (diff: number, ...row: string[]) => ({ diff, row });
 
-test("changes show together at a progress message, and their marks fade", () => {
-  const collection = new Collection();
+test("changed rows are marked in their places, and their marks fade", () => {
+  const columns = ["k", "v"].map((name) => ({ name, type: "text" }));
+  const rows = new RowSet(columns, []);
+  function apply(...changes: ReturnType<typeof change>[]) {
+    rows.collect(changes);
+    return { changes: rows.apply(), columns, order: [], entries: rows.entries };
+  }
+  const recent = new RecentChanges(apply(change(1, "a", "1"), change(2, "b", "1")));
   const shown = (nowMs: number) =>
-    collection
-      .entries(nowMs)
-      .map(({ row, copies, mark }) => `${row.join("")}×${copies} ${mark?.kind ?? ""}`.trim())
-      .sort();
-  collection.collect([change(1, "a", "1"), change(2, "b", "1")]);
-  collection.apply(0);
-  collection.collect([change(1, "a", "2"), change(-1, "a", "1"), change(-2, "b", "1"), change(1, "c", "1")]);
+    recent.entries(nowMs).map(({ values, copies, mark }) => `${values.join("")}×${copies} ${mark?.kind ?? ""}`.trim());
   assert.deepEqual(shown(0), ["a1×1", "b1×2"]);
-  collection.apply(0);
+  recent.record(apply(change(1, "a", "2"), change(-1, "a", "1"), change(-2, "b", "1"), change(1, "c", "1")), 0);
   assert.deepEqual(shown(0), ["a2×1 changed", "b1×0 removed", "c1×1 added"]);
   assert.deepEqual(shown(MARK_MS), ["a2×1", "c1×1"]);
-});
-
-test("a live result is limited in rows and bytes, but may be replaced as a whole", () => {
-  const rows = (diff: number, value: string) =>
-    Array.from({ length: ROWS_MAX }, (_, id) => change(diff, String(id), value));
-  const collection = new Collection();
-  collection.collect(rows(1, "old"));
-  collection.apply(0);
-  collection.collect([...rows(1, "new"), ...rows(-1, "old")]);
-  assert.equal(collection.isTooLarge, false);
-  collection.collect([change(1, "one more")]);
-  assert.equal(collection.isTooLarge, true);
-
-  const wide = new Collection();
-  wide.collect(rows(1, "x".repeat(2000)));
-  assert.equal(wide.isTooLarge, true);
 });
 
 test("the graph has the nearest inputs and readers, and no siblings", () => {

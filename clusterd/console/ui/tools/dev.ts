@@ -7,9 +7,10 @@ const [nodePort = 6876, port = 6880] = process.argv.slice(2).map(Number);
 const build = () => spawnSync("npm", ["run", "--silent", "build"], { stdio: "inherit" });
 
 let pending = setTimeout(build);
-watch("src", { recursive: true }, () => {
-  clearTimeout(pending);
-  pending = setTimeout(build, 100);
-});
+for (const folder of ["src", "../../client/src"])
+  watch(folder, { recursive: true }, () => {
+    clearTimeout(pending);
+    pending = setTimeout(build, 100);
+  });
 await startProxy(port, nodePort);
 console.log(`http://127.0.0.1:${port}/ shows the node whose HTTP port is ${nodePort}.`);

@@ -11,7 +11,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import WebSocket from "ws";
-import { sum } from "../src/lib/values";
+import { groupBy, sum } from "../src/lib/values";
 import { Node } from "../tests/support/environment";
 import { launch, Tab } from "../tests/support/tab";
 
@@ -21,6 +21,7 @@ const ROUNDS = Number(process.env.ROUNDS ?? 5);
 const SECONDS = 10;
 const SETTLE_MS = 2000;
 const VIEW = "ticks_by_digit";
+const ERROR = /"type":"(error|closed|failure)"/;
 const MIXES: Record<string, string[]> = {
   none: [],
   overview: ["overview"],
@@ -33,7 +34,7 @@ const hostOf = (index: number) => String(hosts[index % hosts.length]);
 
 interface Recording {
   cookie: string;
-  requests: string[];
+  requests: Tab["sent"];
 }
 
 async function record(pages: string[]): Promise<Recording[]> {
@@ -52,13 +53,18 @@ async function record(pages: string[]): Promise<Recording[]> {
   return recordings;
 }
 
-async function replay({ cookie, requests }: Recording, index: number): Promise<WebSocket> {
+function replay({ cookie, requests }: Recording, index: number): Promise<WebSocket>[] {
   const host = hostOf(index);
-  const socket = new WebSocket(`ws://${host}/console/socket`, { origin: `http://${host}`, headers: { cookie } });
-  socket.on("message", (data: Buffer) => assert.doesNotMatch(data.toString("utf8", 0, 300), /"type":"(error|closed)"/));
-  await once(socket, "message");
-  for (const request of requests) socket.send(request);
-  return socket;
+  return Array.from(
+    groupBy(requests, ({ path }) => path),
+    async ([path, sent]) => {
+      const socket = new WebSocket(`ws://${host}${path}`, { origin: `http://${host}`, headers: { cookie } });
+      socket.on("message", (data: Buffer) => assert.doesNotMatch(data.toString("utf8", 0, 300), ERROR));
+      await once(socket, "open");
+      for (const { message } of sent) socket.send(message);
+      return socket;
+    },
+  );
 }
 
 async function processorSeconds(): Promise<number> {
@@ -94,7 +100,7 @@ for (const [name, pages] of Object.entries(MIXES)) {
 for (let round = 0; round < ROUNDS; round++) {
   for (const { recordings, percent, p99 } of mixes) {
     const consoles = Array.from({ length: CONSOLES }, () => recordings).flat();
-    const sockets = await Promise.all(consoles.slice(0, CONSOLES).map(replay));
+    const sockets = await Promise.all(consoles.slice(0, CONSOLES).flatMap(replay));
     await sleep(SETTLE_MS);
     const before = await processorSeconds();
     await sleep(SECONDS * 1000);

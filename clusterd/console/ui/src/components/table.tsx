@@ -1,7 +1,7 @@
+import type { Comparator } from "@clusterd/client/order";
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { count, shortened, type Format } from "../lib/format";
-import type { Comparator } from "../lib/order";
 import { compare, type Sortable } from "../lib/values";
 import { Empty } from "./feedback";
 
@@ -13,7 +13,7 @@ export interface TableColumn<R> {
   note?: string;
   /** What the column sorts by, and shows unless it has `cell`. */
   value?: (row: R) => Sortable;
-  comparator?: Comparator;
+  comparator?: Comparator<string>;
   cell?: (row: R) => ComponentChildren;
   /** Shows the value, which is a number. It implies `numeric`. */
   format?: Format;
@@ -134,8 +134,8 @@ function sort<R>(rows: R[], columns: TableColumn<R>[], order?: Order): R[] {
   // Rows without a value stay last in both directions: "largest first" should begin with the largest.
   const isKnown = (row: R) => (value(row) ?? null) !== null;
   const sign = order?.descending ? -1 : 1;
-  const ascending: Comparator = comparator ?? ((a, b) => compare(a, b, numeric));
-  const known = rows.filter(isKnown).sort((a, b) => sign * ascending(value(a), value(b)));
+  const ascending: Comparator<string> = comparator ?? ((a, b) => compare(a, b, numeric));
+  const known = rows.filter(isKnown).sort((a, b) => sign * ascending(String(value(a)), String(value(b))));
   return known.concat(rows.filter((row) => !isKnown(row)));
 }
 

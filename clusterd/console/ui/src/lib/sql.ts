@@ -17,6 +17,10 @@ export function withParams(sql: string, params: string[]): string {
 
 export const isSubscribe = (sql: string) => /^(?:\s|--.*\n)*subscribe\b/i.test(sql);
 
+/** Errs on the side of options: the main socket can run every SUBSCRIBE. */
+export const mayHaveOptions = (sql: string) =>
+  /\b(as\s+of|up\s+to|envelope|within\s+timestamp)\b|\bwith\s*\(/i.test(sql);
+
 export const omitsSnapshot = (sql: string) => /\bwith\s*\([^()]*\bsnapshot[\s=']+(false|off|0)\b/i.test(sql);
 
 export function subscribeTo(sql: string): string {

@@ -1,9 +1,6 @@
-import type { Column } from "../server/protocol";
+import { compareNumbers } from "@clusterd/client/order";
 
 export type Sortable = string | number | null | undefined;
-
-export const isNumeric = ({ type }: Column) =>
-  /^(smallint|integer|bigint|int[248]|real|double precision|float[48]|numeric(\(.*\))?|oid)$/.test(type);
 
 const collator = new Intl.Collator("en", { numeric: true });
 
@@ -11,11 +8,7 @@ const collator = new Intl.Collator("en", { numeric: true });
 export function compare(a: Sortable, b: Sortable, numeric = false): number {
   if (a === null || a === undefined) return b === null || b === undefined ? 0 : 1;
   if (b === null || b === undefined) return -1;
-  if (!numeric) return collator.compare(String(a), String(b));
-  const [x, y] = [Number(a), Number(b)];
-  if (Number.isNaN(x) || Number.isNaN(y)) return Number(Number.isNaN(x)) - Number(Number.isNaN(y));
-  // Large integers may differ only in digits that a double lacks.
-  return x === y ? Math.sign(x) * collator.compare(String(a), String(b)) : x - y;
+  return (numeric ? compareNumbers : collator.compare)(String(a), String(b));
 }
 
 export const sum = (values: (number | null)[]) => values.reduce<number>((total, value) => total + (value ?? 0), 0);

@@ -1,24 +1,7 @@
 // The messages of /console/socket.
+import type { Change, Column, ColumnOrder, ErrorFields as SqlError } from "@clusterd/client/protocol";
 
-export interface SqlError {
-  code?: string;
-  message: string;
-  detail?: string | null;
-  hint?: string | null;
-  position?: number | null;
-}
-
-export interface Column {
-  name: string;
-  type: string;
-}
-
-/** A term of ORDER BY. */
-export interface ColumnOrder {
-  column: number;
-  desc: boolean;
-  nulls_last: boolean;
-}
+export type { Column, SqlError };
 
 /** Values as psql shows them. */
 export type Row = (string | null)[];
@@ -49,19 +32,12 @@ export interface Notice extends SqlError {
   severity: string;
 }
 
-export interface Change {
-  diff: number;
-  row: Row;
-  /** Identifies a row whose values were shortened. */
-  key?: string;
-}
-
 export type Transaction = "idle" | "open" | "failed";
 
 /** Goes on until it is stopped, and may be sent again on another socket. */
 export type StreamRequest =
   | { type: "watch"; sql: string; params: string[]; everyMs: number; database?: string }
-  | { type: "subscribe"; sql: string; shared: boolean };
+  | { type: "subscribe"; sql: string };
 
 /** May change data, so it is never repeated. */
 export type CallRequest = { type: "run"; sql: string } | { type: "query"; sql: string; params: string[] };

@@ -48,7 +48,7 @@ scenario("a transaction outlasts other pages and a hidden tab", async (tab) => {
   await tab.open("overview");
   await tab.sees("3 of 3 up");
   await tab.setHidden(true);
-  const sent = (type: string) => tab.sent.filter((message) => message.includes(`"type":"${type}"`)).length;
+  const sent = (type: string) => tab.sent.filter(({ message }) => message.includes(`"type":"${type}"`)).length;
   await until("all watches have stopped", () => sent("stop") === sent("watch"));
   assert.equal(await environment.node().value("SELECT count(*) FROM notes"), "0");
   await tab.setHidden(false);
@@ -123,7 +123,7 @@ scenario("an address chooses the database and fills the editor, but runs nothing
   }
   await tab.click(/^Run/);
   await tab.sees("shared in other");
-  assert.equal(tab.sent.filter((message) => message.includes("shared in")).length, 1);
+  assert.equal(tab.sent.filter(({ message }) => message.includes("shared in")).length, 1);
   await tab.page.getByLabel("Database").selectOption("clusterd");
   await until("the other database is connected", () =>
     tab.received.some((message) => message.includes('"database":"clusterd"')),

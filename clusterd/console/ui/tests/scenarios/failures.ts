@@ -1,21 +1,34 @@
 import assert from "node:assert/strict";
+import type { Node } from "../support/environment";
 import { environment, scenario } from "../support/scenario";
 import { until } from "../support/until";
 
-scenario("a live table goes on through another node when its own falls silent", async (tab) => {
-  await environment.run("CREATE TABLE beats (name text)", "INSERT INTO beats VALUES ('before')");
-  await tab.open("live", { name: "beats" });
-  await tab.sees("before", "Rows");
-  const own = await tab.nodeId();
-  const silent = environment.node(({ id }) => id === own);
+async function whileSilent(nodeId: number, body: (other: Node) => Promise<unknown>) {
+  const silent = environment.node(({ id }) => id === nodeId);
   silent.signal("SIGSTOP");
   try {
-    await until("another node is connected", async () => (await tab.nodeId()) !== own);
-    await environment.node(({ id }) => id !== own).run("INSERT INTO beats VALUES ('after')");
-    await tab.sees(/2 rows.*after before/, "Rows");
+    await body(environment.node((node) => node !== silent));
   } finally {
     silent.signal("SIGCONT");
   }
+}
+
+scenario("a live table and its page go on through another node when their own falls silent", async (tab) => {
+  await environment.run("CREATE TABLE beats (name text)", "INSERT INTO beats VALUES ('before')");
+  await tab.open("live", { name: "beats" });
+  await tab.sees("before", "Rows");
+  // The rows have a socket of their own, which the balancer may have given to another node.
+  const ofRows = await environment.node().value(`
+    SELECT node_id FROM pg_stat_activity JOIN mz_internal.mz_session_activity USING (pid)
+    WHERE query LIKE 'SUBSCRIBE%beats%'`);
+  await whileSilent(Number(ofRows), async (other) => {
+    await tab.page.waitForEvent("websocket", (socket) => socket.url().endsWith("/console/live"));
+    await other.run("INSERT INTO beats VALUES ('after')");
+    await tab.sees(/2 rows.*after before/, "Rows");
+  });
+  await environment.settled();
+  const own = await tab.nodeId();
+  await whileSilent(own, () => until("another node is connected", async () => (await tab.nodeId()) !== own));
 });
 
 scenario("a killed node is named within 3 s through another; so is a lost majority", async (tab, context) => {

@@ -33,9 +33,9 @@ scenario("a hidden tab has no connection, and catches up when it is shown", asyn
   await tab.open("live");
   await tab.submit("SELECT sum(n) FROM visits;");
   await tab.sees("100", "Rows");
-  await until("there is one socket", () => tab.sockets.size === 1);
+  await until("the main and the live socket are open", () => tab.sockets.size === 2);
   await tab.setHidden(true);
-  await until("the socket is closed", () => tab.sockets.size === 0);
+  await until("the sockets are closed", () => tab.sockets.size === 0);
   await tab.sees("reconnecting", "Rows");
   await environment.run("INSERT INTO visits VALUES (23)");
   await tab.setHidden(false);

@@ -9,7 +9,7 @@ import pg from "pg";
 import { startProxy } from "../../tools/proxy";
 import { until } from "./until";
 
-const BINARY = process.env.CLUSTERD ?? "../../../target/debug/clusterd";
+export const BINARY = process.env.CLUSTERD ?? join(import.meta.dirname, "../../../../../target/debug/clusterd");
 const HOST = "127.0.0.1";
 
 /** Below the ports that the system hands out, so none is taken between the probe and its use. */
@@ -30,6 +30,8 @@ export async function freePort(): Promise<number> {
 export class Node {
   id = 0;
   log = "";
+  /** Of the superuser, once a test has set one. */
+  password?: string;
   private process?: ChildProcess;
 
   constructor(
@@ -70,7 +72,8 @@ export class Node {
   }
 
   async connect(): Promise<pg.Client> {
-    const client = new pg.Client({ host: HOST, port: this.sqlPort, user: "clusterd", database: "clusterd" });
+    const { sqlPort: port, password } = this;
+    const client = new pg.Client({ host: HOST, port, user: "clusterd", password, database: "clusterd" });
     // Tests kill the nodes of idle clients.
     client.on("error", () => undefined);
     await client.connect();
@@ -98,12 +101,12 @@ export class Node {
 export class Environment {
   readonly nodes: Node[] = [];
   url = "";
-  private readonly folder = mkdtempSync(join(tmpdir(), "clusterd-console-"));
+  readonly folder = mkdtempSync(join(tmpdir(), "clusterd-console-"));
   private readonly servers: Server[] = [];
   private readonly clients = new Set<Socket>();
   private turn = 0;
 
-  async start(size = 3) {
+  async start(size = 3, otherFlags: string[] = []) {
     process.once("exit", () => this.stop());
     while (this.nodes.length < size) this.nodes.push(new Node(await freePort(), await freePort()));
     const [token = ""] = execFileSync(BINARY, ["token", "new"], { encoding: "utf8", stdio: "pipe" }).split("\n");
@@ -111,6 +114,7 @@ export class Environment {
       `--join=${this.nodes.map((node) => node.address).join()}`,
       `--bootstrap-expect=${size}`,
       `--join-token=${token}`,
+      ...otherFlags,
     ];
     await Promise.all(this.nodes.map((node) => node.start(this.folder, flags)));
 

@@ -23,7 +23,7 @@ export function launch(): Promise<Browser> {
 export class Tab {
   /** Errors in the browser's console, dialogs, and requests to other servers. */
   readonly faults: string[] = [];
-  readonly sent: string[] = [];
+  readonly sent: { path: string; message: string }[] = [];
   readonly received: string[] = [];
   readonly sockets = new Set<WebSocket>();
   private answer?: boolean;
@@ -31,9 +31,11 @@ export class Tab {
   constructor(
     readonly page: Page,
     private readonly url: string,
+    otherServers: string[] = [],
   ) {
+    const hosts = [url, ...otherServers].map((address) => new URL(address).host);
     const checkHost = (address: string) => {
-      if (new URL(address.replace(/^blob:/, "")).host !== new URL(url).host) this.faults.push(`request to ${address}`);
+      if (!hosts.includes(new URL(address.replace(/^blob:/, "")).host)) this.faults.push(`request to ${address}`);
     };
     page.setDefaultTimeout(DEADLINE_MS);
     page.on("console", (message) => message.type() === "error" && this.faults.push(message.text()));
@@ -46,9 +48,10 @@ export class Tab {
     page.on("request", (request) => checkHost(request.url()));
     page.on("websocket", (socket) => {
       checkHost(socket.url());
+      const path = new URL(socket.url()).pathname;
       this.sockets.add(socket);
       socket.on("close", () => this.sockets.delete(socket));
-      socket.on("framesent", ({ payload }) => this.sent.push(String(payload)));
+      socket.on("framesent", ({ payload }) => this.sent.push({ path, message: String(payload) }));
       socket.on("framereceived", ({ payload }) => this.received.push(String(payload)));
     });
   }

@@ -1,3 +1,4 @@
+import { isNumeric, orderOf } from "@clusterd/client/order";
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { Chart } from "../../components/chart";
@@ -5,14 +6,12 @@ import { Badge, Empty, ErrorMessage } from "../../components/feedback";
 import { Card } from "../../components/layout";
 import { Table, Value, type TableColumn } from "../../components/table";
 import { compact, count, exact, plural, shortened, time } from "../../lib/format";
-import { orderOf } from "../../lib/order";
 import { route, setParams } from "../../lib/route";
 import { omitsSnapshot } from "../../lib/sql";
 import { useStore } from "../../lib/store";
-import { isNumeric, sum } from "../../lib/values";
-import { connection } from "../../server/connection";
+import { sum } from "../../lib/values";
 import type { Column, SqlError } from "../../server/protocol";
-import type { Entry } from "./collection";
+import type { MarkedEntry } from "./recent-changes";
 import { useSubscription, type Snapshot } from "./subscription";
 
 const TONES = {
@@ -33,9 +32,7 @@ export function LiveResult({ sql, stopReason, onRetry }: { sql: string; stopReas
   const [paused, setPaused] = useState<Snapshot>();
   const shown = paused ?? latest;
   const { phase, entries } = shown;
-  const connected = useStore(connection.status).phase === "open";
-  const progress = phase === "live" && !connected ? "reconnecting" : phase;
-  const state = paused ? "paused" : progress;
+  const state = paused ? "paused" : phase;
   // Without the initial rows, the copies are differences from a state that is not known here.
   const relative = omitsSnapshot(sql) || entries.some(({ copies }) => copies < 0);
   const failure = (
@@ -49,7 +46,7 @@ export function LiveResult({ sql, stopReason, onRetry }: { sql: string; stopReas
   const actions = (
     <>
       <Badge tone={TONES[state]}>{state}</Badge>
-      {phase === "live" && (
+      {(phase === "live" || phase === "reconnecting") && (
         <button onClick={() => setPaused(paused ? undefined : latest)}>{paused ? "Resume" : "Pause"}</button>
       )}
     </>
@@ -103,21 +100,21 @@ function NetChanges({ columns, entries, actions }: TableProps) {
   );
 }
 
-function valueColumns(columns: Column[]): TableColumn<Entry>[] {
+function valueColumns(columns: readonly Column[]): TableColumn<MarkedEntry>[] {
   return columns.map((column, index) => ({
     title: column.name,
     note: column.type,
     numeric: isNumeric(column),
     comparator: orderOf(column),
-    value: ({ row }) => row[index],
-    cell: ({ row, mark }) => {
-      const value = <Value value={row[index]} />;
-      return mark?.before && mark.before[index] !== row[index] ? <mark>{value}</mark> : value;
+    value: ({ values }) => values[index],
+    cell: ({ values, mark }) => {
+      const value = <Value value={values[index]} />;
+      return mark?.before && mark.before[index] !== values[index] ? <mark>{value}</mark> : value;
     },
   }));
 }
 
-function columnsOf({ columns, entries }: Snapshot): TableColumn<Entry>[] {
+function columnsOf({ columns, entries }: Snapshot): TableColumn<MarkedEntry>[] {
   return [
     {
       title: "±",
@@ -129,7 +126,7 @@ function columnsOf({ columns, entries }: Snapshot): TableColumn<Entry>[] {
     },
     ...valueColumns(columns),
     ...(entries.some(({ copies }) => copies > 1)
-      ? [{ title: "Copies", value: ({ copies }: Entry) => copies, format: count }]
+      ? [{ title: "Copies", value: ({ copies }: MarkedEntry) => copies, format: count }]
       : []),
   ];
 }
@@ -173,10 +170,10 @@ function Changes({ log }: Snapshot) {
     <Card title="Changes" note="the latest first">
       {log.length === 0 && <Empty>Nothing has changed yet.</Empty>}
       <ul class="list changes">
-        {log.map(({ row, copies, atMs }, index) => (
+        {log.map(({ values, copies, atMs }, index) => (
           <li key={index} class={copies > 0 ? "good" : "bad"}>
             <b>{signed(copies)}</b>
-            <code class="grow">{shortened(row.map((value) => value ?? "NULL").join(", "), 200)}</code>
+            <code class="grow">{shortened(values.map((value) => value ?? "NULL").join(", "), 200)}</code>
             <small class="muted">{time(atMs / 1000)}</small>
           </li>
         ))}

@@ -1,3 +1,4 @@
+import { isNumeric, orderOf } from "@clusterd/client/order";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { Callout, Empty, ErrorMessage } from "../../components/feedback";
 import { Card } from "../../components/layout";
@@ -5,11 +6,9 @@ import { Table, Value, type TableColumn } from "../../components/table";
 import { waitOf } from "../../facts/activity";
 import { saveCsv } from "../../lib/csv";
 import { duration, plural } from "../../lib/format";
-import { orderOf } from "../../lib/order";
 import { href } from "../../lib/route";
 import { isSubscribe } from "../../lib/sql";
 import { useStore } from "../../lib/store";
-import { isNumeric } from "../../lib/values";
 import type { Column, Result, Row } from "../../server/protocol";
 import { useWatch } from "../../server/watch";
 import { session } from "./session";

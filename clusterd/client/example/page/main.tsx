@@ -1,0 +1,24 @@
+import { StrictMode } from "react";
+import { createRoot } from "react-dom/client";
+import type { Origins } from "../config";
+import { App } from "./app";
+import { openDatabase } from "./database";
+import { signIn } from "./login";
+
+/** The bundler fills it in. */
+declare const ORIGINS: Origins;
+
+const root = createRoot(document.body.appendChild(document.createElement("main")));
+try {
+  const login = await signIn(ORIGINS.issuer);
+  if (login) {
+    const database = openDatabase(ORIGINS.database, login.token);
+    root.render(
+      <StrictMode>
+        <App database={database} />
+      </StrictMode>,
+    );
+  }
+} catch (error) {
+  root.render(<p role="alert">Signing in has failed. {String(error)}</p>);
+}
