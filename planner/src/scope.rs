@@ -81,6 +81,8 @@ pub struct Scope {
     /// For each FROM item on the nullable side of an outer join, a column that is NULL only where
     /// the item had no match.
     pub witnesses: Vec<(Rc<RelationName>, usize)>,
+    /// The columns of FROM items in their own order, once USING has moved some to the front.
+    pub declared: Vec<usize>,
     /// FROM items that are tables, which have system columns.
     pub tables: Vec<(Rc<RelationName>, GlobalId)>,
     /// The table whose rows a statement returns after it has written them.
@@ -139,7 +141,9 @@ impl Scope {
                 .into_iter()
                 .map(|(k, d)| (shift(k), shift(d))),
         );
+        self.declared.extend::<Vec<_>>(shift(other.declared));
         let witnesses = other.witnesses.into_iter();
+
         self.witnesses
             .extend(witnesses.map(|(r, c)| (r, c + offset)));
         self.tables.extend(other.tables);
@@ -193,12 +197,26 @@ impl Scope {
             columns: outputs.iter().map(|c| self.columns[*c].clone()).collect(),
             determined,
             witnesses,
+            declared: self.declared.iter().filter_map(find).collect(),
             tables: self.tables,
             written: None,
             is_working: self.is_working,
             field_names,
             order: order.unwrap_or_default(),
         }
+    }
+
+    /// The scope after a permutation, in which each FROM item keeps the order of its own columns.
+    pub fn permute(mut self, outputs: &[usize]) -> Scope {
+        self.declared = self.in_declared_order((0..self.columns.len()).collect());
+        self.project(outputs)
+    }
+
+    fn in_declared_order(&self, mut columns: Vec<usize>) -> Vec<usize> {
+        if !self.declared.is_empty() {
+            columns.sort_by_cached_key(|c| self.declared.iter().position(|d| d == c));
+        }
+        columns
     }
 
     /// The order by the primary keys of all tables that have one.
@@ -347,9 +365,9 @@ impl Scope {
                 r.name == relation && schema.is_none_or(|s| r.schema.as_deref() == Some(s))
             })
         };
-        (0..self.columns.len())
-            .filter(|i| is(&self.columns[*i]) && !self.columns[*i].is_apart())
-            .collect()
+        let columns = (0..self.columns.len())
+            .filter(|i| is(&self.columns[*i]) && !self.columns[*i].is_apart());
+        self.in_declared_order(columns.collect())
     }
 
     /// A column whose name is like this one, qualified.

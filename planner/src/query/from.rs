@@ -333,7 +333,7 @@ fn merge_columns(
     let outputs: Vec<usize> = merged.iter().copied().chain(rest).collect();
     Ok((
         hir.map(exprs).project(outputs.clone()),
-        scope.project(&outputs),
+        scope.permute(&outputs),
     ))
 }
 
@@ -723,6 +723,8 @@ fn renamed(mut scope: Scope, alias: &TableAlias, kind: &str) -> Result<Scope, Sq
     }
     let mut names = alias.columns.iter();
     scope.witnesses.clear();
+    scope.declared.clear();
+
     scope.tables.clear();
     for column in &mut scope.columns {
         if column.is_nameless() {

@@ -54,6 +54,12 @@ pub(crate) struct Inlining {
     frame: Option<(Arc<UserFunction>, Vec<Typed>)>,
 }
 
+impl Inlining {
+    pub(super) fn is_in_body(&self) -> bool {
+        !self.stack.is_empty()
+    }
+}
+
 /// The purpose for which a text is planned.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum InlineMode {
@@ -87,7 +93,7 @@ pub(super) fn with_opaque_calls<T>(
         // Views and functions of release 0.3.0 may group by a call and select its body, or the
         // reverse.
         Err(error)
-            if (qcx.stored || !qcx.inlining.stack.is_empty())
+            if (qcx.stored || qcx.inlining.is_in_body())
                 && [SqlState::GROUPING_ERROR, SqlState::INVALID_COLUMN_REFERENCE]
                     .contains(&error.sqlstate)
                 && opaque.replace(false) =>

@@ -523,8 +523,15 @@ pub(super) fn select_list<'s>(
                 SelectItemQualifiedWildcardKind::ObjectName(name),
                 star,
             ) => {
-                let (place, columns, at) = find_columns(ctx, name)?;
+                let (place, mut columns, at) = find_columns(ctx, name)?;
                 let scope = place.ctx.scope;
+                // Only 0.1.0 stored a star that names could replace. Its views have the columns of
+                // USING first, and the plans that read them depend on that.
+                let has_name = |column: &usize| scope.text_of(*column, false).is_some();
+                if qcx.stored && !qcx.inlining.is_in_body() && columns.iter().all(has_name) {
+                    columns.sort_unstable();
+                }
+
                 keep_columns(qcx, scope, &columns, at, star);
                 for index in columns {
                     mention_column(qcx, scope, index, &[]);
