@@ -49,10 +49,13 @@ pub(super) fn acl_of_schema<'a>(
     arena: &'a RowArena,
 ) -> Datum<'a> {
     let on = Subject::Schema(schema);
-    let Some(grants) = catalog.grants.get(&on) else {
-        return Datum::Null;
-    };
     let owner = catalog.owner_of(&on);
+    // NULL would tell pg_dump that only its owner may use the schema `public`.
+    let mut grants = catalog.grants_on(&on);
+    if catalog.grants.get(&on).is_none() && grants.iter().all(|grant| grant.to.is_some()) {
+        return Datum::Null;
+    }
+
     let shown = |role: RoleId| {
         if Some(role) == owner {
             RoleId(shown_owner.into())
@@ -60,12 +63,10 @@ pub(super) fn acl_of_schema<'a>(
             role
         }
     };
-    let grants = grants.iter().map(|grant| Grant {
-        to: grant.to.map(shown),
-        by: shown(grant.by),
-        ..*grant
-    });
-    list(catalog, &grants.collect::<Vec<Grant>>(), arena)
+    for grant in &mut grants {
+        (grant.to, grant.by) = (grant.to.map(shown), shown(grant.by));
+    }
+    list(catalog, &grants, arena)
 }
 
 fn list<'a>(catalog: &Catalog, grants: &[Grant], arena: &'a RowArena) -> Datum<'a> {

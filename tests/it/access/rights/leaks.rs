@@ -264,3 +264,15 @@ fn drop_owned_takes_a_schema_with_its_contents() {
         ).await;
     });
 }
+
+#[test]
+fn the_catalog_shows_that_everybody_may_use_the_schema_public() {
+    run(async {
+        let node = Node::start();
+        let query = "select nspacl from pg_namespace where nspname = 'public'";
+        assert_eq!(
+            column(&node.sql().await, query).await,
+            "{pg_database_owner=UC/pg_database_owner,=U/pg_database_owner}"
+        );
+    });
+}
