@@ -75,8 +75,8 @@ pub struct Options {
     reference: Option<String>,
     #[arg(long, default_value_t = 500)]
     queries: usize,
-    /// So many queries of each set of tables, and as many reads for indexes, have subscribers that stay
-    /// connected. Needs --binary.
+    /// Queries for each set of tables whose subscribers stay connected, beside as many reads for
+    /// indexes. Needs --binary.
     #[arg(long, default_value_t = 0, requires = "binary")]
     watched: usize,
     /// Changes per set of tables.

@@ -45,6 +45,7 @@ fn the_examples_of_the_readme_and_the_guides_run() {
             "kafka.md",
             "live-results.md",
             "postgres.md",
+            "team-board.md",
             "terraform.md"
         ],
         "run a new guide here, or in tests/servers/node/guides.rs if it needs another server"

@@ -123,8 +123,13 @@ pub async fn subscribe(
         format: definition.format,
         up_to,
     };
+    // SUBSCRIBE has no time limit, but a user with a JWT must not get around that of its queries.
+    let settings = &attempt.context.settings;
+    let timeout = settings
+        .statement_timeout()
+        .filter(|_| settings.has_claims());
     let config = DriverConfig {
-        subscriber: Subscriber::new(attempt, None),
+        subscriber: Subscriber::new(attempt, timeout),
         stages: Arc::new(stages),
         admission: Arc::new(admission.into()),
         envelope: plan.envelope.clone(),
@@ -184,7 +189,7 @@ fn bind(
 ) -> Result<BoundQuery> {
     let catalog = point.state.catalog();
     let bind = |query: &mut Mir| {
-        values.put_into(query);
+        values.put_into_subscription(query);
         *query = Arc::unwrap_or_clone(bind_mir(&Arc::new(query.take()), params));
     };
     let definition = Definition::new(plan, catalog, values, bind)?;
@@ -294,9 +299,9 @@ async fn begin(
             return Ok(Beginning::Shared(Arc::clone(plan)));
         }
         // The newest state may have compacted the read point.
-        start = shared.and_then(|plan| {
+        start = shared.as_ref().and_then(|plan| {
             config.scan(
-                &plan,
+                plan,
                 if as_of == point.ts {
                     &point.state
                 } else {
@@ -323,7 +328,7 @@ async fn begin(
         definition.stage_of(planned, interval)
     };
     drop(latest);
-    let permit = Some(config.subscriber.dataflow_permit()?);
+    let permit = config.admit_dataflow(shared.as_ref(), point.ts).await?;
     Ok(Beginning::Dataflow {
         bridge: Box::new(Bridge {
             changes: config.changes(stage).await?,

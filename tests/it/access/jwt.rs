@@ -8,7 +8,7 @@ use harness::{Sql, sqlstate};
 use parking_lot::Mutex;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::clients::live::{code, handshake, subscribed};
@@ -152,6 +152,18 @@ fn only_valid_tokens_log_in() {
 
 /// The tokens were made by another implementation, see `tests/data/jwt/README.md`.
 #[test]
+fn a_malformed_token_is_not_trusted_once_a_rule_expects_tokens() {
+    run(async {
+        let (node, sql) = start().await;
+        for token in ["undefined", ""] {
+            assert_answer(&node, token, "28P01").await;
+        }
+        all(&sql, &["drop authentication rule 100"]).await;
+        assert_answer(&node, "undefined", "clusterd 0").await;
+    });
+}
+
+#[test]
 fn public_keys_verify_only_their_own_algorithm() {
     run(async {
         let (node, sql) = start().await;
@@ -193,10 +205,93 @@ fn public_keys_verify_only_their_own_algorithm() {
     });
 }
 
+fn key(id: u8) -> Ed25519KeyPair {
+    Ed25519KeyPair::from_seed_unchecked(&[id; 32]).expect("a key")
+}
+
+fn signed_with_key(id: u8, claims: &Value) -> String {
+    encode(
+        &json!({ "alg": "EdDSA", "kid": id.to_string() }),
+        claims,
+        |bytes| key(id).sign(bytes).as_ref().to_vec(),
+    )
+}
+
+/// Answers with a document that is both the configuration and the key set.
+async fn answer_as_issuer(client: impl AsyncRead + AsyncWrite + Unpin, url: &str, id: u8) {
+    let mut lines = BufReader::new(client).lines();
+    while lines
+        .next_line()
+        .await
+        .expect("a line")
+        .is_some_and(|line| !line.is_empty())
+    {}
+    let public = base64(key(id).public_key());
+    let keys = [json!({ "kty": "OKP", "crv": "Ed25519", "kid": id.to_string(), "x": public })];
+    let body = json!({ "issuer": url, "jwks_uri": format!("{url}/keys"), "keys": keys });
+    let client = lines.get_mut();
+    client
+        .write_all(format!("HTTP/1.0 200 OK\r\n\r\n{body}").as_bytes())
+        .await
+        .expect("sent");
+    client.shutdown().await.expect("closed");
+}
+
+#[test]
+fn an_issuer_with_https_needs_a_trusted_certificate() {
+    run(async {
+        let [trusted, other] = [(); 2].map(|()| {
+            rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate")
+        });
+        let roots = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&roots, trusted.cert.pem()).expect("written");
+        let node =
+            Node::start_with(|launch| launch.env("SSL_CERT_FILE", &roots.path().to_string_lossy()));
+        let sql = node.sql_after(&jwt::setup().join(";")).await;
+        for (number, identity, expected) in [(101, trusted, "app_user 7"), (102, other, "57P03")] {
+            let config = rustls::ServerConfig::builder_with_provider(Arc::new(
+                rustls::crypto::ring::default_provider(),
+            ))
+            .with_safe_default_protocol_versions()
+            .expect("versions")
+            .with_no_client_auth()
+            .with_single_cert(
+                vec![identity.cert.der().clone()],
+                identity
+                    .signing_key
+                    .serialize_der()
+                    .try_into()
+                    .expect("a key"),
+            );
+            let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config.expect("a server")));
+            let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+            let url = format!("https://{}", listener.local_addr().expect("an address"));
+            let own = url.clone();
+            tokio::spawn(async move {
+                while let Ok((client, _)) = listener.accept().await {
+                    if let Ok(client) = acceptor.accept(client).await {
+                        answer_as_issuer(client, &own, 1).await;
+                    }
+                }
+            });
+            let rule = format!(
+                "create authentication rule {number} for role app_user
+                 method jwt (issuer '{url}', audience 'app')"
+            );
+            all(&sql, &[&rule]).await;
+            assert_answer(
+                &node,
+                &signed_with_key(1, &claims_with("iss", url)),
+                expected,
+            )
+            .await;
+        }
+    });
+}
+
 #[test]
 fn keys_of_an_issuer_are_discovered_rotated_and_outlast_an_outage() {
     run(async {
-        let key = |id: u8| Ed25519KeyPair::from_seed_unchecked(&[id; 32]).expect("a key");
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let url = format!("http://{}", listener.local_addr().expect("an address"));
         // The id of the published key, and the number of requests.
@@ -204,26 +299,10 @@ fn keys_of_an_issuer_are_discovered_rotated_and_outlast_an_outage() {
         let (state, own) = (Arc::clone(&published), url.clone());
         let issuer = tokio::spawn(async move {
             loop {
-                let mut lines =
-                    BufReader::new(listener.accept().await.expect("a client").0).lines();
-                while lines
-                    .next_line()
-                    .await
-                    .expect("a line")
-                    .is_some_and(|line| !line.is_empty())
-                {}
+                let (client, _) = listener.accept().await.expect("a client");
                 state.lock().1 += 1;
                 let id = state.lock().0;
-                let keys = [
-                    json!({ "kty": "OKP", "crv": "Ed25519", "kid": id.to_string(), "x": base64(key(id).public_key()) }),
-                ];
-                let body =
-                    json!({ "issuer": own, "jwks_uri": format!("{own}/keys"), "keys": keys });
-                lines
-                    .get_mut()
-                    .write_all(format!("HTTP/1.0 200 OK\r\n\r\n{body}").as_bytes())
-                    .await
-                    .expect("sent");
+                answer_as_issuer(client, &own, id).await;
             }
         });
         let (node, sql) = start().await;
@@ -233,15 +312,8 @@ fn keys_of_an_issuer_are_discovered_rotated_and_outlast_an_outage() {
             )
         };
         let mut claims = claims_with("iss", url.as_str());
-        let token = |id: u8, claims: &Value| {
-            encode(
-                &json!({ "alg": "EdDSA", "kid": id.to_string() }),
-                claims,
-                |bytes| key(id).sign(bytes).as_ref().to_vec(),
-            )
-        };
         all(&sql, &[&rule(101, "app")]).await;
-        assert_answer(&node, &token(1, &claims), "app_user 7").await;
+        assert_answer(&node, &signed_with_key(1, &claims), "app_user 7").await;
         assert_answer(
             &node,
             &signed_with_secret(&claims, key(1).public_key().as_ref()),
@@ -249,9 +321,9 @@ fn keys_of_an_issuer_are_discovered_rotated_and_outlast_an_outage() {
         )
         .await;
         published.lock().0 = 2;
-        assert_answer(&node, &token(2, &claims), "app_user 7").await;
+        assert_answer(&node, &signed_with_key(2, &claims), "app_user 7").await;
         for id in [1, 3, 4] {
-            assert_answer(&node, &token(id, &claims), "signature").await;
+            assert_answer(&node, &signed_with_key(id, &claims), "signature").await;
         }
         assert_eq!(
             published.lock().1,
@@ -260,10 +332,10 @@ fn keys_of_an_issuer_are_discovered_rotated_and_outlast_an_outage() {
         );
         issuer.abort();
         assert!(issuer.await.is_err());
-        assert_answer(&node, &token(2, &claims), "app_user 7").await;
+        assert_answer(&node, &signed_with_key(2, &claims), "app_user 7").await;
         all(&sql, &[&rule(102, "new")]).await;
         claims["aud"] = "new".into();
-        assert_answer(&node, &token(2, &claims), "57P03").await;
+        assert_answer(&node, &signed_with_key(2, &claims), "57P03").await;
     });
 }
 

@@ -4,7 +4,7 @@ use harness::Sql;
 use harness::jwt::{self, token};
 use serde_json::json;
 
-use crate::clients::live::subscribed;
+use crate::clients::live::{code, subscribed};
 use crate::support::node::{Node, all, column, refusal, run};
 
 const SETUP: &str = "create table members (usr int, team int);
@@ -20,13 +20,20 @@ const SETUP: &str = "create table members (usr int, team int);
     create policy member on cards using (team in (select team from members where usr = user_id()));
     create policy member on totals for select
         using (exists (select from members m where m.team = totals.team and usr = user_id()));
-    grant select on members, cards, totals, titles to app_user";
+    grant select on members, cards, totals, titles to app_user;
+    alter role app_user set idle_in_transaction_session_timeout = 0";
 
 async fn start() -> (Node, Sql) {
     let node = Node::start();
     let sql = node.sql_after(&jwt::setup().join(";")).await;
     all(&sql, &[SETUP]).await;
     (node, sql)
+}
+
+async fn log_in(node: &Node) -> Sql {
+    let target = node.server.target();
+    let session = target.connect_as("app_user", Some(&token(1))).await;
+    session.expect("a session")
 }
 
 #[test]
@@ -98,17 +105,8 @@ fn the_error_of_a_view_shows_no_value_of_another_tenant() {
             json!([]),
         )
         .await;
-        all(
-            &sql,
-            &["alter role app_user set idle_in_transaction_session_timeout = 0"],
-        )
-        .await;
-        let session = node
-            .server
-            .target()
-            .connect_as("app_user", Some(&token(1)))
-            .await
-            .expect("a session");
+
+        let session = log_in(&node).await;
         all(
             &session,
             &["begin; declare c cursor for subscribe totals; fetch 1 c"],
@@ -139,12 +137,7 @@ fn a_token_opens_no_time_before_its_subscription() {
         let history = node.sql_after("begin").await;
         let as_member = column(&history, "select mz_now() from cards limit 1").await;
         all(&sql, &["delete from members"]).await;
-        let session = node
-            .server
-            .target()
-            .connect_as("app_user", Some(&token(1)))
-            .await
-            .expect("a session");
+        let session = log_in(&node).await;
         let progress = column(
             &session,
             "begin; declare c cursor for subscribe cards with (resumable); fetch 1 c; commit",
@@ -163,5 +156,201 @@ fn a_token_opens_no_time_before_its_subscription() {
         ] {
             assert_eq!(session.state(&resume(forged)).await, "22023", "{forged}");
         }
+    });
+}
+
+#[test]
+fn replacing_the_view_of_a_policy_ends_a_subscription() {
+    run(async {
+        let (node, sql) = start().await;
+        all(
+            &sql,
+            &[
+                "create view teams as select team from members",
+                "grant select on teams to app_user",
+                "alter policy member on cards using (team in (select team from teams))",
+            ],
+        )
+        .await;
+        let session = log_in(&node).await;
+        all(
+            &session,
+            &["begin; declare c cursor for subscribe cards; fetch 2 c"],
+        )
+        .await;
+        all(
+            &sql,
+            &[
+                "create or replace view teams as select team from members where usr = 1",
+                "insert into cards values (3, 2, '30')",
+            ],
+        )
+        .await;
+        assert_eq!(session.state("fetch 1 c").await, "0A000");
+    });
+}
+
+#[test]
+fn explain_shows_nothing_that_depends_on_hidden_rows() {
+    run(async {
+        let (node, sql) = start().await;
+        all(
+            &sql,
+            &[
+                "create view own with (security_barrier) as select * from cards where team = 1",
+                "grant select on own to app_user",
+                "set role app_user",
+            ],
+        )
+        .await;
+        let session = log_in(&node).await;
+        for query in [
+            "select * from cards where id > 1",
+            "select * from own where id > 1",
+        ] {
+            let plan = column(&session, &format!("explain {query}")).await;
+            assert!(
+                !plan.contains("Search ") && !plan.contains("Scan "),
+                "{plan}"
+            );
+            assert_eq!(
+                session.state(&format!("explain analyze {query}")).await,
+                "42501"
+            );
+        }
+        let plan = column(&sql, "explain select * from own where id > 1").await;
+        assert!(plan.contains("Search ") || plan.contains("Scan "), "{plan}");
+    });
+}
+
+#[test]
+fn subscribe_keeps_to_the_limits_of_the_session() {
+    run(async {
+        let (node, sql) = start().await;
+        all(
+            &sql,
+            &[
+                "create table big as select generate_series(1, 3000) as n",
+                "grant select on big to app_user",
+                "alter role app_user set statement_timeout = 0",
+            ],
+        )
+        .await;
+        let session = log_in(&node).await;
+        for (statement, expected) in [
+            ("subscribe (select 1)", "00000"),
+            ("subscribe (select n from big where mz_now() > n)", "53400"),
+            (
+                "subscribe (select count(*) from big a, big b, big c where a.n + b.n <> c.n)",
+                "53400",
+            ),
+            ("set statement_timeout = '200ms'", "00000"),
+            (
+                "subscribe (select max(md5(repeat('x', 1000000 + n))) from big)",
+                "57014",
+            ),
+        ] {
+            assert_eq!(session.state(statement).await, expected, "{statement}");
+        }
+    });
+}
+
+#[test]
+fn an_access_that_expires_ends_for_a_subscriber() {
+    run(async {
+        let (node, sql) = start().await;
+        all(&sql, &["create table shares (card int, until timestamptz)", "grant select on shares to app_user",
+            "insert into shares values (2, now() + interval '1 hour')",
+            "alter policy member on cards using (id in (select card from shares where now() < until))",
+            "alter role app_user set clusterd.dataflows_max = 1"]).await;
+        let auth = json!({ "token": token(1) });
+        let mut page =
+            subscribed(node.server.http_addr(), auth, &["table titles"], json!([])).await;
+        assert_eq!(page.rows(0).line(), "20");
+        all(
+            &sql,
+            &["update shares set until = now() + interval '100 ms'"],
+        )
+        .await;
+        while !page.rows(0).line().is_empty() {
+            page.progress().await.expect("progress");
+        }
+    });
+}
+
+#[test]
+fn a_subscription_without_a_policy_waits_for_one() {
+    run(async {
+        let (node, sql) = start().await;
+        all(&sql, &["drop policy member on cards"]).await;
+        let session = log_in(&node).await;
+        let first =
+            "begin; declare c cursor for subscribe cards; fetch 1 c with (timeout = '50ms')";
+        all(&session, &[first]).await;
+        all(&sql, &["create policy everything on cards using (true)"]).await;
+        assert_eq!(session.state("fetch 1 c").await, "0A000");
+    });
+}
+
+#[test]
+fn a_replacement_publishes_protected_rows_only_if_it_says_so() {
+    run(async {
+        let (_node, sql) = start().await;
+        all(
+            &sql,
+            &["create materialized view open as select team from members"],
+        )
+        .await;
+        for (options, expected) in [("", "42501"), ("with (row_security = false)", "00000")] {
+            let replace = format!(
+                "create or replace materialized view open {options} as select team from cards"
+            );
+            assert_eq!(sql.state(&replace).await, expected);
+        }
+    });
+}
+
+#[test]
+fn a_socket_follows_the_meaning_of_its_names() {
+    run(async {
+        let (node, sql) = start().await;
+        let setup = "create schema blue; create table blue.t as select 10 as n;
+            create schema green; create table green.t as select 20 as n;
+            grant usage on schema blue, green to app_user;
+            grant select on blue.t, green.t to app_user;
+            create function f(n int) returns int return n + 1";
+        all(&sql, &[setup]).await;
+        let auth = json!({ "token": token(1) });
+        let mut page = subscribed(
+            node.server.http_addr(),
+            auth,
+            &["select f(n) from blue.t"],
+            json!([]),
+        )
+        .await;
+        for (change, rows, starts) in [
+            ("create table unrelated (n int)", "11", 1.0),
+            (
+                "create or replace function f(n int) returns int return n + 2",
+                "12",
+                2.0,
+            ),
+            (
+                "alter schema blue rename to old; alter schema green rename to blue",
+                "22",
+                3.0,
+            ),
+        ] {
+            all(&sql, &[change]).await;
+            page.sync().await.expect("progress");
+            assert_eq!(page.rows(0).line(), rows, "{change}");
+            let metrics = node.server.metrics().expect("metrics");
+            assert_eq!(
+                metrics["clusterd_subscription_runs_total{method=\"start\"}"],
+                starts
+            );
+        }
+        all(&sql, &["revoke execute on function f from public"]).await;
+        assert_eq!(code(page.sync().await), "42501");
     });
 }

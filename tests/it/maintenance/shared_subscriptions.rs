@@ -298,3 +298,13 @@ fn explain_names_the_method() {
         }
     });
 }
+
+#[test]
+fn an_error_among_unwanted_initial_rows_ends_a_subscription() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql_after(SETUP).await;
+        let statement = "subscribe (select 1 / (id - 1) from cards) with (snapshot = false)";
+        assert_eq!(sql.state(statement).await, "22012");
+    });
+}

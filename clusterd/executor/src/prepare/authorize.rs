@@ -113,6 +113,14 @@ pub fn check_usage(cluster: ClusterId, view: &SessionView<'_>) -> Result<()> {
     guard.check(Subject::Cluster(cluster), Privileges::USAGE)
 }
 
+fn is_ddl_or_admin(plan: &Plan) -> bool {
+    match plan {
+        Plan::Ddl(_) | Plan::Admin(_) => true,
+        Plan::Query(QueryPlan::Explain(explain)) => is_ddl_or_admin(&explain.target),
+        Plan::Query(_) | Plan::Write(_) | Plan::Control(_) | Plan::NoOp { .. } => false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -140,13 +148,5 @@ mod tests {
         let access = AccessMode::of_plan(&explain);
         assert_eq!(access.writes, None);
         assert_eq!(access.changes, [GlobalId(7)]);
-    }
-}
-
-fn is_ddl_or_admin(plan: &Plan) -> bool {
-    match plan {
-        Plan::Ddl(_) | Plan::Admin(_) => true,
-        Plan::Query(QueryPlan::Explain(explain)) => is_ddl_or_admin(&explain.target),
-        Plan::Query(_) | Plan::Write(_) | Plan::Control(_) | Plan::NoOp { .. } => false,
     }
 }

@@ -29,7 +29,7 @@ pub(crate) struct QueryRunner {
     pub cancel: Arc<CancelHandle>,
     pub memory: Arc<Pool>,
     pub timeout: Option<Duration>,
-    /// Held while a long run waits for its permit, so that a connection has one place in that queue.
+    /// Held while a long run waits for its turn, so that a connection has one place in that queue.
     pub long_run: tokio::sync::Mutex<()>,
 }
 
@@ -78,7 +78,11 @@ impl QueryRunner {
                 self.evaluate(query, &arranged, true)
             } else {
                 let _place = self.long_run.lock().await;
-                let _permit = self.adapter.subscriptions.long_run_permit().await;
+                let _turn = self
+                    .adapter
+                    .subscriptions
+                    .long_run_turn(&self.adapter.host)
+                    .await;
                 host::block_in_place(|| self.evaluate(query, &arranged, false))
             };
             if arranged.has_pending() {

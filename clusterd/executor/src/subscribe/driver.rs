@@ -16,7 +16,7 @@ use node::lead::SubscribeQueue;
 use optimizer::optimize::Execution;
 use planner::plans::Envelope;
 use protocol::SubscribeBatch;
-use repr::error::Result;
+use repr::error::{ErrorKind, Result};
 use repr::{GlobalId, SqlError, Timestamp};
 use session::adapter::lease::SubscriptionLease;
 use session::adapter::subscriptions::DataflowPermit;
@@ -29,11 +29,17 @@ use session::statement::subscription::{Producer, SharedAdmission, Start};
 use session::task::OwnedTask;
 use state::State;
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// Larger initial rows of a table are read while they are sent.
 const BEFORE_SCAN_BYTES: usize = 1 << 20;
+/// Changes are queued, and so count towards the queue's limit, when they have this size.
+const BATCH_BYTES: usize = 1 << 20;
+/// A bridge that lasts longer counts towards its role's limit of dataflows.
+const SHORT_BRIDGE: Duration = Duration::from_secs(10);
 /// The pause between two attempts to leave a bridge doubles within these bounds.
 const RETRY_US_MIN: u64 = 100_000;
 const RETRY_US_MAX: u64 = 60_000_000;
@@ -136,6 +142,23 @@ impl DriverConfig {
         .await
     }
 
+    /// A role that has reached its limit of dataflows still gets a short bridge, without a permit, for a
+    /// query that a follower can compute at `now`.
+    pub async fn admit_dataflow(
+        &self,
+        plan: Option<&Arc<SharedPlan>>,
+        now: Timestamp,
+    ) -> Result<Option<DataflowPermit>> {
+        match (self.subscriber.dataflow_permit(), plan) {
+            (Err(refusal), Some(plan)) if plan.needs_dataflow.is_none() => {
+                let mut follower = Follower::new(&self.subscriber, plan, vec![], now);
+                let trial = Box::pin(follower.start(Some(RESULT_BYTES_MAX as usize))).await;
+                trial.map(|_| None).map_err(|_| refusal)
+            }
+            (permit, _) => permit.map(Some),
+        }
+    }
+
     /// The initial rows as a scan of their table, if they can be read like that.
     pub fn scan(&self, plan: &SharedPlan, state: &State) -> Option<Start> {
         let (shard, mfp) = plan.as_table_scan().filter(|_| {
@@ -185,10 +208,14 @@ impl Driver {
         } else {
             RESULT_BYTES_MAX as usize
         };
-        let mut started = follower
-            .start(interval.with_snapshot.then_some(bytes_max))
-            .await;
-        if started.is_ok() {
+        // An error among the initial rows ends the subscription, even if they are not wanted.
+        let needs_rows = interval.with_snapshot || plan.may_fail();
+        let mut started = follower.start(needs_rows.then_some(bytes_max)).await;
+        if let Ok(first) = &mut started {
+            if !interval.with_snapshot {
+                *first = (vec![], None);
+            }
+
             scan = None;
         } else if scan.is_some() {
             started = follower.start(None).await;
@@ -248,18 +275,26 @@ impl Driver {
         follower: &mut Follower,
         until: Timestamp,
     ) -> Result<(), Interruption> {
-        let mut updates = vec![];
+        let (mut updates, mut bytes) = (vec![], 0);
         let outcome = loop {
             match follower
                 .step(self.before_end(until), Timestamps::Each)
                 .await
             {
-                Ok(Some(step)) => updates.extend(
-                    step.changes
-                        .iter()
-                        .map(|(row, diff)| (step.last, row.clone(), *diff)),
-                ),
+                Ok(Some(step)) => {
+                    for (row, diff) in &step.changes {
+                        bytes += size_of::<Update>() + row.heap_bytes();
+                        updates.push((step.last, row.clone(), *diff));
+                    }
+                }
                 end => break end.map(drop),
+            }
+            if bytes >= BATCH_BYTES {
+                bytes = 0;
+                self.push(std::mem::take(&mut updates), Some(follower.upper()));
+                if self.has_ended() {
+                    return Ok(());
+                }
             }
             tokio::task::coop::consume_budget().await;
         };
@@ -277,9 +312,14 @@ impl Driver {
     ) -> Result<Source> {
         let (state, plan) = (self.latest(), Arc::clone(follower.plan()));
         let (catalog, now) = (state.catalog(), state.last_ts());
+        let mut permit = None;
         if plan.is_current(catalog) {
-            if let Interruption::Failed(error) = interruption {
-                return Err(error);
+            match interruption {
+                Interruption::Failed(error) => return Err(error),
+                Interruption::Unavailable(error) if error.kind() == ErrorKind::OutOfMemory => {
+                    permit = Some(self.config.subscriber.dataflow_permit()?);
+                }
+                Interruption::Unavailable(_) | Interruption::Outdated => {}
             }
         } else if self.before_end(now + 1) > now {
             let mut dependencies = self
@@ -302,7 +342,7 @@ impl Driver {
                 }
             }
         }
-        self.bridge(plan, self.rest(), None).await
+        self.bridge(plan, self.rest(), permit).await
     }
 
     async fn bridge(
@@ -340,11 +380,24 @@ impl Driver {
         Bridge {
             mut changes,
             plan,
-            permit: _permit,
+            mut permit,
         }: Bridge,
     ) -> Result<Source> {
+        let clock = Arc::clone(&self.config.subscriber.adapter().host.clock);
+        let mut lasting = clock.sleep(SHORT_BRIDGE);
         loop {
-            let SubscribeBatch { updates, upper, .. } = changes.next().await?;
+            let SubscribeBatch { updates, upper, .. } = {
+                let mut next = pin!(changes.next());
+                tokio::select! {
+                    biased;
+                    () = &mut lasting, if permit.is_none() => {
+                        permit = Some(self.config.subscriber.dataflow_permit()?);
+                        next.await?
+                    }
+                    batch = &mut next => batch?,
+                }
+            };
+
             let mut updates = updates?;
             updates
                 .iter_mut()

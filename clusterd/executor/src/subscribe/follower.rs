@@ -23,7 +23,7 @@ use host::BoxFuture;
 use optimizer::optimize::{QueryInputs, bind_mir};
 use plan::Mir;
 use plan::memory::Reservation;
-use repr::{Diff, Row, SqlError, SqlType, Timestamp};
+use repr::{Diff, Row, SqlError, SqlState, SqlType, Timestamp};
 use session::adapter::subscriptions::{Digest, SharedStep, Step, Stream, Watch, digest};
 use session::statement::output::RESULT_BYTES_MAX;
 use std::collections::BTreeSet;
@@ -56,7 +56,8 @@ pub enum Interruption {
 
 impl From<SqlError> for Interruption {
     fn from(error: SqlError) -> Interruption {
-        if error.may_be_of_a_row() && !error.kind().is_not_there() {
+        let is_timeout = error.sqlstate == SqlState::QUERY_CANCELED;
+        if is_timeout || error.may_be_of_a_row() && !error.kind().is_not_there() {
             Interruption::Failed(error)
         } else {
             Interruption::Unavailable(error)

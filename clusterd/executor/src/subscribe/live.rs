@@ -19,11 +19,11 @@ use parking_lot::Mutex;
 use plan::memory::Reservation;
 use plan::mir::ColumnOrder;
 use planner::Plan;
-use planner::plans::{Fingerprint, QueryPlan, ResumeToken};
+use planner::plans::{Fingerprint, QueryPlan, ResumeToken, SubscribePlan};
 use repr::error::{ErrorKind, Result};
 use repr::{RelationDesc, Row, SqlError, SqlState, SqlType, Timestamp};
 use session::adapter::read_point::ReadPoint;
-use session::adapter::subscriptions::{Digest, Step};
+use session::adapter::subscriptions::{Digest, Step, digest};
 use session::rights::{self, Admission};
 use session::statement::prepared::Source;
 use session::statement::setting_params::SettingParams;
@@ -31,10 +31,11 @@ use session::statement::values::{StatementValues, with_values};
 use session::weak_map::WeakMap;
 use session::{Attempt, limits};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use syntax::ast::{QueryStatement, Statement, Subscribe, SubscribeRelation};
 
-/// The size of a result, and of the memory for computing it.
-pub const RESULT_BYTES_MAX: usize = 64 << 20;
+/// The size of the first rows of a subscription, and of the memory for computing them.
+pub const FIRST_ROWS_BYTES_MAX: usize = 64 << 20;
 
 /// The plans that the sockets of a node use, by text, session settings, and versions of the catalog and
 /// of the usable indexes.
@@ -44,7 +45,7 @@ pub struct LivePlans(WeakMap<(Arc<str>, [u64; 3]), LivePlan>);
 pub struct LivePlan {
     pub text: Arc<str>,
     pub desc: RelationDesc,
-    /// See [`planner::plans::SubscribePlan::order_by`].
+    /// See [`SubscribePlan::order_by`].
     pub order_by: Vec<ColumnOrder>,
     shared: Arc<SharedPlan>,
     param_types: Vec<SqlType>,
@@ -52,6 +53,11 @@ pub struct LivePlan {
     admission: Mutex<Admission>,
     /// The plan contains a value such as `now()`, so no other subscription may use it.
     is_volatile: bool,
+    /// The digest of the query as the planner gave it.
+    meaning: Digest,
+    /// The last version of the catalog in which the text had that meaning.
+    verified_at: AtomicU64,
+    is_outdated: AtomicBool,
     _memory: Option<Reservation>,
 }
 
@@ -165,7 +171,7 @@ impl LivePlan {
                 if lifts_settings {
                     setting_params.lift(query);
                 }
-                is_volatile |= values.put_into(query);
+                is_volatile |= values.put_into_subscription(query);
             })?;
             check_usage(definition.cluster, values.view)?;
             SharedPlan::new(
@@ -203,9 +209,36 @@ impl LivePlan {
             )?
             .into(),
             is_volatile,
+            meaning: meaning(plan),
+            verified_at: catalog.version.into(),
+            is_outdated: false.into(),
             _memory: memory,
         })
     }
+
+    /// Plans the text again, once for each version of the catalog. A name in it may mean another object
+    /// or function now, or one that the role may not use. [`LiveQuery::check`] fails then.
+    pub fn verify(&self, attempt: &Attempt<'_>, point: &ReadPoint) {
+        let version = point.state.catalog().version;
+        if version <= self.verified_at.load(Ordering::Acquire) {
+            return;
+        }
+        let _running = attempt.cancel.running(limits::statement_timeout(attempt));
+        let planned = parse(attempt, &self.text)
+            .and_then(|source| prepare::preparer(attempt).plan(point, source, Sources::Any));
+        let is_same = planned.is_ok_and(|(prepared, _)| {
+            let Some(Plan::Query(QueryPlan::Subscribe(plan))) = prepared.compiled.plan() else {
+                return false;
+            };
+            meaning(plan) == self.meaning
+        });
+        self.is_outdated.fetch_or(!is_same, Ordering::Relaxed);
+        self.verified_at.fetch_max(version, Ordering::Release);
+    }
+}
+
+fn meaning(plan: &SubscribePlan) -> Digest {
+    digest(&(&plan.mir, &plan.desc))
 }
 
 /// The text as a SUBSCRIBE statement.
@@ -295,7 +328,7 @@ impl BoundLiveQuery {
             let mut query = query_at(now);
             let (rows, memory) = query
                 .follower
-                .start(Some(RESULT_BYTES_MAX))
+                .start(Some(FIRST_ROWS_BYTES_MAX))
                 .await
                 .map_err(|why| explain_limit(self.plan.redact(why)))?;
             Ok(Started {
@@ -364,7 +397,8 @@ impl LiveQuery {
     /// # Errors
     /// If the relations, or the role's rights to them, have changed.
     pub fn check(&self, catalog: &Catalog) -> Result<(), Interruption> {
-        let is_valid = self.plan.shared.is_current(catalog)
+        let is_valid = !self.plan.is_outdated.load(Ordering::Relaxed)
+            && self.plan.shared.is_current(catalog)
             && self.plan.admission.lock().check(catalog).is_ok();
         if is_valid {
             Ok(())

@@ -11,8 +11,8 @@ use optimizer::optimize::{
 use plan::mir::Id;
 use plan::scalar::EvalCtx;
 use plan::{Mfp, Mir};
-use planner::mir::bind_settings;
 use planner::mir::time::reads_time;
+use planner::mir::{bind_settings, visit_scalars};
 use repr::error::Result;
 use repr::{ClusterId, GlobalId, ShardId, Timestamp};
 use session::adapter::Adapter;
@@ -162,12 +162,14 @@ impl SharedPlan {
                 .get(&input.cluster)
                 .is_none_or(|cluster| cluster.replicas.is_empty())
         };
+        // Such a dataflow ends at once, but a policy that hides all rows may change.
+        let mut has_barrier = false;
+        self.definition
+            .query
+            .visit(&mut |node| has_barrier |= matches!(node, Mir::Barrier { .. }));
         self.needs_dataflow
             .or_else(|| {
-                self.inputs
-                    .iter()
-                    .all(is_constant)
-                    .then_some("it reads no table")
+                (!has_barrier && self.inputs.iter().all(is_constant)).then_some("it reads no table")
             })
             .or_else(|| {
                 self.inputs
@@ -180,6 +182,17 @@ impl SharedPlan {
     /// Whether the query only filters and maps the rows of one relation.
     pub fn is_row_by_row(&self) -> bool {
         matches!(Mfp::base_of(&self.mir), Mir::Get { .. }) && !reads_time(&self.mir)
+    }
+
+    /// Whether one of its expressions can fail for a row.
+    pub fn may_fail(&self) -> bool {
+        let mut found = false;
+        self.mir.visit(&mut |node| {
+            visit_scalars(node, &mut |scalar| {
+                found |= scalar.contains_error_potential()
+            })
+        });
+        found
     }
 
     /// The table and the block, if a scan can give the rows one by one. Different rows of the table

@@ -59,12 +59,14 @@ impl KeptQuery {
     pub fn new(query: Mir, cluster: ClusterId, values: &StatementValues<'_>) -> Result<KeptQuery> {
         let catalog: &Catalog = values.view.catalog;
         let inline = |query: Mir, skipped: BTreeSet<GlobalId>| -> Result<Mir> {
-            let definitions = ViewDefinitions::of(values, true);
+            let definitions = ViewDefinitions::for_role(values.view.current_user, true);
             let check = plan_check(values.cancel);
             let mut oracle = CatalogOracle::new(catalog, &definitions);
             oracle.check = &check;
             oracle.skipped = skipped;
-            Ok(inline_views(query, &oracle, KeepViews::Everything { cluster })?.0)
+            let (mut query, _) = inline_views(query, &oracle, KeepViews::Everything { cluster })?;
+            values.put_into_subscription(&mut query);
+            Ok(query)
         };
         let indexed = inline(query.clone(), BTreeSet::new())?;
         let mut views = catalog.with_inputs(indexed.depends_on());

@@ -141,18 +141,25 @@ fn too_slow(at_first: bool, bytes_max: usize) -> SqlError {
 
 impl SubscribeQueue {
     pub fn new() -> (SubscribeQueue, Receiver) {
-        SubscribeQueue::within(LIMITS)
+        SubscribeQueue::for_client(LIMITS.node_bytes)
     }
 
     /// The queue in front of a client. It also ends if all queues of the node approach `node_bytes`.
     pub fn for_client(node_bytes: usize) -> (SubscribeQueue, Receiver) {
-        SubscribeQueue::within(Limits {
-            node_bytes,
-            ..LIMITS
-        })
+        let total = gauge(
+            "clusterd_subscribe_buffer_bytes",
+            "Bytes queued for the clients of subscriptions.",
+        );
+        SubscribeQueue::within(
+            Limits {
+                node_bytes,
+                ..LIMITS
+            },
+            total,
+        )
     }
 
-    fn within(limits: Limits) -> (SubscribeQueue, Receiver) {
+    fn within(limits: Limits, total: IntGauge) -> (SubscribeQueue, Receiver) {
         let waiting = Waiting {
             limits,
             batches: VecDeque::new(),
@@ -160,10 +167,7 @@ impl SubscribeQueue {
             first_bytes: None,
             closed: false,
             overflowed: false,
-            total: gauge(
-                "clusterd_subscribe_buffer_bytes",
-                "Bytes queued for the clients of subscriptions.",
-            ),
+            total,
         };
         let queue = Arc::new(Queue {
             waiting: Mutex::new(waiting),
@@ -214,24 +218,52 @@ impl Receiver {
 mod tests {
     use super::*;
 
+    /// A gauge that no other test changes.
+    fn own_gauge() -> IntGauge {
+        IntGauge::new("bytes", "Queued bytes.").expect("the name is valid")
+    }
+
+    #[test]
+    fn the_longest_queue_ends_when_the_node_is_full() {
+        let (limits, total) = (
+            Limits {
+                node_bytes: 10 * GUARANTEED_BYTES,
+                ..LIMITS
+            },
+            own_gauge(),
+        );
+        let (slow, _unread) = SubscribeQueue::within(limits, total.clone());
+        let (fast, mut receiver) = SubscribeQueue::within(limits, total.clone());
+        for lower in 0..20 {
+            slow.push(batch(lower, GUARANTEED_BYTES));
+            fast.push(batch(lower, GUARANTEED_BYTES));
+            assert!(total.get() as usize <= limits.node_bytes);
+            assert!(matches!(
+                futures::executor::block_on(receiver.next()),
+                Some(Ok(_))
+            ));
+        }
+        assert!(slow.has_overflowed());
+        assert_eq!(total.get(), 0);
+    }
+
     #[test]
     fn queued_bytes_are_counted_until_taken_or_dropped() {
-        let total = || gauge("clusterd_subscribe_buffer_bytes", "as above").get();
+        let total = own_gauge();
         let batch = SubscribeBatch {
             lower: 1,
             upper: Some(2),
             updates: Ok(vec![(1, repr::Row::default(), 1)]),
         };
-        let before = total();
-        let (queue, mut receiver) = SubscribeQueue::new();
+        let (queue, mut receiver) = SubscribeQueue::within(LIMITS, total.clone());
         queue.push(batch.clone());
         queue.push(batch.clone());
-        assert_eq!(total() - before, 2 * batch.byte_len() as i64);
+        assert_eq!(total.get(), 2 * batch.byte_len() as i64);
         let taken = futures::executor::block_on(receiver.next());
         assert!(matches!(taken, Some(Ok(_))));
-        assert_eq!(total() - before, batch.byte_len() as i64);
+        assert_eq!(total.get(), batch.byte_len() as i64);
         drop((queue, receiver));
-        assert_eq!(total(), before);
+        assert_eq!(total.get(), 0);
     }
 
     fn batch(lower: u64, text: usize) -> SubscribeBatch {
@@ -262,11 +294,14 @@ mod tests {
     #[test]
     fn initial_rows_and_changes_have_separate_limits() {
         const PIECE: usize = 1000;
-        let (queue, mut receiver) = SubscribeQueue::within(Limits {
-            first_bytes: 10 * PIECE,
-            bytes: 4 * PIECE,
-            ..LIMITS
-        });
+        let (queue, mut receiver) = SubscribeQueue::within(
+            Limits {
+                first_bytes: 10 * PIECE,
+                bytes: 4 * PIECE,
+                ..LIMITS
+            },
+            own_gauge(),
+        );
         let mut first = batch(0, PIECE);
         let row = first.updates.as_ref().expect("rows")[0].clone();
         first.updates = Ok(vec![row; 8]);

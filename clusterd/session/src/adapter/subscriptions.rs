@@ -5,6 +5,7 @@ mod router;
 mod stream;
 
 use crate::adapter::Adapter;
+use crate::task::OwnedTask;
 use crate::weak_map::WeakMap;
 use batch_executor::KeyRange;
 use catalog::Catalog;
@@ -17,7 +18,7 @@ use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Mutex, Notify, Semaphore, SemaphorePermit};
+use tokio::sync::{Mutex, Notify, Semaphore};
 
 pub use stream::{Stream, Watch};
 
@@ -27,6 +28,7 @@ const IDLE_TURNS_PER_SECOND: u64 = 2_000;
 const IDLE_PAUSE_MIN: Duration = Duration::from_millis(10);
 /// Requests to start subscriptions that are admitted in one round of the scheduler.
 const STARTS_PER_ROUND: usize = 4;
+const LONG_RUN_TURN: Duration = Duration::from_millis(250);
 const START_BACKLOG_MAX: Duration = Duration::from_secs(10);
 
 /// Identifies something that subscribers share. A collision would show one user the rows of another,
@@ -56,7 +58,7 @@ pub struct SharedSubscriptions {
     /// By role. The number of references is that of the role's dataflows.
     dataflows: WeakMap<String, ()>,
     connections: Arc<()>,
-    long_runs: Semaphore,
+    long_runs: Arc<Semaphore>,
     starts: Semaphore,
     /// Notified when all subscribers have to look at the catalog, without waiting for their turns.
     urgent_change: Notify,
@@ -86,7 +88,7 @@ impl Default for SharedSubscriptions {
             steps: WeakMap::default(),
             dataflows: WeakMap::default(),
             connections: Arc::default(),
-            long_runs: Semaphore::new(cores.div_ceil(2)),
+            long_runs: Arc::new(Semaphore::new(cores.div_ceil(2))),
             starts: Semaphore::new(STARTS_PER_ROUND),
             urgent_change: Notify::new(),
             metrics: SubscriptionMetrics {
@@ -121,8 +123,11 @@ impl SharedSubscriptions {
             let message = format!(
                 "the subscription needs a dataflow of its own, and role \"{role}\" may have only {max}"
             );
-            return Err(SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, message)
-.with_hint("Subscribe to a materialized view, add an index, or raise clusterd.dataflows_max."));
+            let hint =
+                "Subscribe to a materialized view, add an index, or raise clusterd.dataflows_max.";
+            return Err(
+                SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, message).with_hint(hint),
+            );
         }
         self.metrics.dataflows.inc();
         Ok(DataflowPermit {
@@ -131,9 +136,16 @@ impl SharedSubscriptions {
         })
     }
 
-    /// Long runs take turns, so that they leave half of the cores to the short ones.
-    pub async fn long_run_permit(&self) -> SemaphorePermit<'_> {
-        self.long_runs.acquire().await.expect("it is never closed")
+    /// Long runs take turns, so that they leave half of the cores to the short ones. A turn ends when
+    /// the result is dropped, or after [`LONG_RUN_TURN`], so that no run keeps the others waiting.
+    pub async fn long_run_turn(&self, host: &Host) -> OwnedTask<()> {
+        let permit = Arc::clone(&self.long_runs).acquire_owned().await;
+        let clock = Arc::clone(&host.clock);
+        let turn = async move {
+            clock.sleep(LONG_RUN_TURN).await;
+            drop(permit);
+        };
+        OwnedTask::spawn(host, "long-run-turn", Box::pin(turn))
     }
 
     /// Lets the tasks that are ready run first. So the changes of running subscriptions do not wait

@@ -10,7 +10,8 @@ use std::sync::Arc;
 const CLAIMS: [&str; 2] = ["clusterd.claims", "request.jwt.claims"];
 /// These apply unless ALTER ROLE or ALTER DATABASE sets others.
 const DEFAULT_LIMITS: [(&str, &str); 5] = [
-    ("clusterd.dataflows_max", "16"),
+    // The other limits do not apply to a dataflow.
+    ("clusterd.dataflows_max", "0"),
     ("clusterd.memory_limit", "128MB"),
     ("idle_in_transaction_session_timeout", "10s"),
     ("statement_timeout", "10s"),

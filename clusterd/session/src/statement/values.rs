@@ -10,6 +10,7 @@ use catalog::Catalog;
 use plan::scalar::{SECOND_DRAW, Unmaterializable};
 use plan::{Mir, ScalarExpr};
 use planner::SessionView;
+use planner::mir::time::{logical_now, replace_now};
 use repr::{ColumnType, Datum, GlobalId, Row, SqlType};
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -78,6 +79,17 @@ impl StatementValues<'_> {
     /// logical time.
     pub fn put_into_view(&self, mir: &mut Mir) -> bool {
         self.replace_in_plan(mir, &[Unmaterializable::Now])
+    }
+
+    /// The same for the query of a subscription. Below a security barrier `now()` is the logical time,
+    /// or a subscriber would keep an access that has expired.
+    pub fn put_into_subscription(&self, mir: &mut Mir) -> bool {
+        mir.visit_mut_post(&mut |node| {
+            if matches!(node, Mir::Barrier { .. }) {
+                replace_now(node, &|| Some(logical_now()));
+            }
+        });
+        self.put_into(mir)
     }
 
     /// As [`StatementValues::put_into`], for an expression.

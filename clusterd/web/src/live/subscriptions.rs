@@ -10,7 +10,7 @@ use super::protocol::{Change, Id, Reply, SubscriptionRequest};
 use crate::websocket::violation;
 use crate::{check_texts, parameter, values};
 use bytes::Bytes;
-use executor::subscribe::live::{LivePlans, LiveQuery, RESULT_BYTES_MAX, Started};
+use executor::subscribe::live::{FIRST_ROWS_BYTES_MAX, LivePlans, LiveQuery, Started};
 use executor::subscribe::{Interruption, Subscriber};
 use futures::FutureExt;
 use planner::plans::ResumeToken;
@@ -96,7 +96,7 @@ impl Subscriptions {
             session
                 .settings()
                 .memory_bytes_max()
-                .unwrap_or(2 * RESULT_BYTES_MAX),
+                .unwrap_or(2 * FIRST_ROWS_BYTES_MAX),
         );
         session.set_idle();
         let timeout = session.settings().statement_timeout();
@@ -288,7 +288,14 @@ impl Subscriptions {
 
     /// Brings all running subscriptions to the newest time that their streams have, at least to `time`.
     async fn round(&mut self, time: Timestamp, connection: &mut Connection<'_>) -> Result<()> {
-        let mut until = latest_state(self.session.adapter()).ts + 1;
+        let mut until = {
+            let (point, attempt) = (latest_state(self.session.adapter()), self.session.attempt());
+            for (_, query) in &self.running {
+                query.plan().verify(&attempt, &point);
+            }
+            point.ts + 1
+        };
+
         for position in 0..self.running.len() {
             match self.running[position].1.reach(time).await {
                 Ok(upper) => until = until.min(upper),

@@ -13,7 +13,7 @@ use crate::query::row_security::{infinite_recursion, mentions_of_condition};
 use crate::session::SessionView;
 use catalog::functions::UserFunction;
 use catalog::security::PolicyClause;
-use catalog::{Catalog, Item, Subject};
+use catalog::{Catalog, Item, ItemKind, Subject};
 use repr::{GlobalId, RoleId, SqlError, SqlState};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,6 +37,8 @@ struct AppliedCondition {
     is_permissive: bool,
     sql: String,
     functions: Vec<Arc<UserFunction>>,
+    /// The plain views that it reads, also indirectly, with their versions.
+    views: Vec<(GlobalId, u64)>,
 }
 
 impl AppliedPolicies {
@@ -139,7 +141,13 @@ impl PolicySearch<'_> {
                 .calls
                 .iter()
                 .filter_map(|call| catalog.functions.get(call.id));
+            let views = needs
+                .iter()
+                .filter_map(|need| catalog.item(need.relation))
+                .filter(|item| matches!(item.kind, ItemKind::View(_)));
             conditions.push(AppliedCondition {
+                views: views.map(|view| (view.id, view.version)).collect(),
+
                 is_permissive: policy.is_permissive,
                 sql: sql.to_owned(),
                 functions: functions.cloned().collect(),
@@ -212,10 +220,27 @@ pub(super) fn check_plan(
             )?);
         }
     }
+    let denied = |message: String| SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message);
+    if let Plan::Query(QueryPlan::Explain(explain)) = plan
+        && matches!(explain.stage, ExplainStage::Analyze(_))
+    {
+        let guard = session.guard()?;
+        let read = catalog.with_inputs(explain.target.reads().into_iter().collect());
+        let barrier = read.into_iter().find(|item| {
+            catalog.security_of(item.id).is_barrier
+                && guard.check_owner(Subject::Item(item.id)).is_err()
+        });
+        if let Some(hiding) = policies.first_relation(catalog).or(barrier) {
+            let message = format!(
+                "permission denied for EXPLAIN ANALYZE of \"{}\"",
+                hiding.name
+            );
+            return Err(denied(message).with_detail("Its figures would count hidden rows."));
+        }
+    }
     let Some(relation) = policies.first_relation(catalog) else {
         return Ok(());
     };
-    let denied = |message: String| SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message);
     let name = &relation.name;
     if session.settings.get("row_security").as_deref() == Some("off") {
         return Err(denied(format!(
@@ -230,12 +255,6 @@ pub(super) fn check_plan(
             let message = "COPY FROM not supported with row-level security";
             Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                 .with_hint("Use INSERT statements instead."))
-        }
-        Plan::Query(QueryPlan::Explain(explain))
-            if matches!(explain.stage, ExplainStage::Analyze(_)) =>
-        {
-            let message = format!("permission denied for EXPLAIN ANALYZE of \"{name}\"");
-            Err(denied(message).with_detail("Its figures would count the rows that policies hide."))
         }
         _ if policies.has_subquery && reads_past(plan) => {
             let message = "cannot read an earlier time under a policy with a subquery";

@@ -45,6 +45,10 @@ pub(super) async fn estimated(
     if has_barrier
         || Authorizer::of(catalog, attempt.context.role())?.is_restricted(explain.target.reads())
     {
+        // The choice among indexes reveals the estimates, too.
+        if !Authorizer::of(catalog, attempt.context.session_role())?.is_superuser() {
+            return Ok(String::new());
+        }
         paths.iter_mut().for_each(|path| path.estimate = None);
     }
     Ok(lines(catalog, &paths))

@@ -95,7 +95,7 @@ impl Route {
         hash(range.equal_values().take(self.parts.len()))
     }
 
-    /// Those of `numbers` whose changes have this hash and lie in the range.
+    /// The `numbers` whose changes have this hash and lie in the range.
     fn hits<'a>(
         &'a self,
         log: &'a Log,

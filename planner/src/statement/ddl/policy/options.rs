@@ -7,6 +7,7 @@ use crate::statement::rights::name_of;
 use catalog::security::RelationSecurity;
 use catalog::{Catalog, Item, ItemKind, Subject};
 use repr::{Notice, SqlError, SqlState};
+use std::collections::BTreeSet;
 use syntax::ast::{AlterAction, WithOption};
 
 /// The settings of a relation after these actions, if they differ.
@@ -38,7 +39,7 @@ pub(crate) fn altered_security(
 }
 
 /// The settings of a view or materialized view that is created or replaced, if they are others than
-/// before. A new materialized view of protected rows is protected, too.
+/// before. A materialized view that begins to read protected rows has to be protected, too.
 pub(crate) fn view_security(
     catalog: &Catalog,
     item: &Item,
@@ -46,16 +47,28 @@ pub(crate) fn view_security(
 ) -> Result<Option<RelationSecurity>, SqlError> {
     let mut new = RelationSecurity::default();
     let is_replaced = item.plan().is_some() && catalog.item(item.id).is_some();
-    if is_replaced {
+    if item.plan().is_some() {
+        let protected_inputs = |view: &Item| {
+            let inputs = catalog
+                .with_inputs(view.depends_on.clone())
+                .into_iter()
+                .map(|input| input.id);
+            BTreeSet::from_iter(inputs.filter(|id| catalog.security_of(*id).is_enabled))
+        };
+        let before = catalog.item(item.id).map(|old| protected_inputs(old));
         new = catalog.security_of(item.id).clone();
-    } else if item.plan().is_some() {
-        let inputs = catalog.with_inputs(item.depends_on.clone());
-        new.is_enabled = inputs
-            .iter()
-            .any(|input| catalog.security_of(input.id).is_enabled);
+        new.is_enabled |= !protected_inputs(item).is_subset(&before.unwrap_or_default());
     }
     set_options(&mut new, item, options, false)?;
     match if_changed(catalog, item, new)? {
+        Some(_) if is_replaced && options.iter().all(|option| option.name != "row_security") => {
+            let message = format!("\"{}\" would show rows that policies protect", item.name);
+            Err(
+                SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).with_hint(
+                    "Enable its row-level security first, or say WITH (row_security = false).",
+                ),
+            )
+        }
         Some(_) if is_replaced => Err(SqlError::unsupported(
             "changing row_security with OR REPLACE",
             "Use ALTER MATERIALIZED VIEW ... ENABLE or DISABLE ROW LEVEL SECURITY.",
