@@ -31,7 +31,8 @@ pub struct Admission {
 
 impl Admission {
     /// # Errors
-    /// 42501 if the role may no longer read one of the relations, and 0A000 if other policies apply.
+    /// 42501 if the role may no longer read one of the relations, and 0A000 if other policies
+    /// apply.
     pub fn check(&mut self, catalog: &Catalog) -> Result<()> {
         let rights = rights_version(catalog, self.has_own_catalog);
         if rights != self.rights {
@@ -147,8 +148,8 @@ pub fn admission(
     let has_own_catalog = !txn.catalog_ops().is_empty();
     let catalog = txn.view(point).0.catalog();
     let guard = Authorizer::of(catalog, context.role())?;
-    // Only a policy can have named a relation in a schema that the role may not use. The privileges on
-    // it are checked with the policy.
+    // Only a policy can have named a relation in a schema that the role may not use. The privileges
+    // on it are checked with the policy.
     reads.retain(|id| guard.check_schema_of(*id).is_ok());
     let needs = Needs::of_reading(reads.iter().copied(), catalog)?;
     Ok(Admission {

@@ -58,8 +58,8 @@ pub struct InsertPlan {
 #[derive(Clone, Debug, PartialEq)]
 pub struct PolicyCheck {
     pub rows: CheckedRows,
-    /// Reads [`CHECKED_ROWS`](crate::statement::CHECKED_ROWS), and returns an index into `errors` (int4)
-    /// for each row that violates a policy.
+    /// Reads [`CHECKED_ROWS`](crate::statement::CHECKED_ROWS), and returns an index into `errors`
+    /// (int4) for each row that violates a policy.
     pub violations: Mir,
     pub errors: Vec<repr::SqlError>,
 }

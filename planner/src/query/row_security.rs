@@ -6,8 +6,8 @@
 //!                      cards
 //! ```
 //!
-//! Relations in a condition get their own policies in the same way. A view stays a name, and gets the
-//! policies of its inputs when its text is planned for a [`Reader`].
+//! Relations in a condition get their own policies in the same way. A view stays a name, and gets
+//! the policies of its inputs when its text is planned for a [`Reader`].
 
 use super::mentions::{Mentions, mention_scope};
 use super::{QueryContext, condition, relation_hir};

@@ -1,5 +1,5 @@
-//! Row-level security where PostgreSQL cannot tell what is right: dataflows, subscriptions, history,
-//! concurrency and access paths.
+//! Row-level security where PostgreSQL cannot tell what is right: dataflows, subscriptions,
+//! history, concurrency and access paths.
 
 use futures::TryStreamExt;
 use harness::Sql;
@@ -232,7 +232,14 @@ fn materialized_views_have_policies_of_their_own() {
     run(async {
         let node = Node::start();
         let (admin, app) = (node.sql_after(SETUP).await, member(&node).await);
-        all(&admin, &["create view mine with (security_invoker) as table cards", "create materialized view totals as select team, count(*) as n from mine group by team"]).await;
+        all(
+            &admin,
+            &[
+                "create view mine with (security_invoker) as table cards",
+                "create materialized view totals as select team, count(*) from mine group by 1",
+            ],
+        )
+        .await;
         assert_eq!(column(&app, "table totals").await, "");
         all(
             &admin,
@@ -316,6 +323,8 @@ fn errors_plans_and_history_show_no_hidden_values() {
         for statement in [
             "table numbers",
             "begin; declare c cursor for table numbers; fetch all c",
+            "begin; declare c cursor for subscribe numbers; fetch 2 c",
+            "begin; set local clusterd.execution = 'dataflow'; subscribe numbers",
             "begin; set local clusterd.execution = 'interpreter'; table numbers",
         ] {
             let refused = refusal(&app, statement).await;

@@ -1,7 +1,8 @@
 //! Checks the rows of a write against the table's policies.
 //!
 //! A condition may have subqueries, so the rows are collected and checked by one query. It sees the
-//! tables as they were before the statement, and its reads are conditions of the commit like any others.
+//! tables as they were before the statement, and its reads are conditions of the commit like any
+//! others.
 
 use crate::prepare::block_in_place_if;
 use crate::query::read_rows;

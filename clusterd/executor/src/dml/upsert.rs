@@ -74,7 +74,8 @@ pub(super) async fn resolve_conflicts(
     }
     check_queues(attempt.adapter, attempt.txn)?;
     if let Some(update) = &conflict.update {
-        // The rows were found by their keys, and no expression of the statement may see a hidden one.
+        // The rows were found by their keys, and no expression of the statement may see a hidden
+        // one.
         for stored in rows.iter().filter_map(|row| row.stored.as_ref()) {
             changed.checks.add(CheckedRows::BeforeUpdate, stored);
         }

@@ -43,8 +43,8 @@ pub struct CompileOptions {
     pub execution: Execution,
     pub inline_materialized: bool,
     pub transient: GlobalId,
-    /// The number of the client's parameters, if the plan may have further ones: `now()` in a write,
-    /// and expressions over settings. `None`: these values are constants in the plan.
+    /// The number of the client's parameters, if the plan may have further ones: `now()` in a
+    /// write, and expressions over settings. `None`: these values are constants in the plan.
     pub client_params: Option<usize>,
 }
 

@@ -152,11 +152,11 @@ impl SettingParamCache {
     }
 }
 
-/// Replaces the expressions over settings in a plan by their values or errors. Returns one of the errors
-/// that remain in it.
+/// Replaces the expressions over settings in a plan by their values or errors. Returns one of the
+/// errors that remain in it.
 ///
-/// A barrier with such an error fails as a whole. Otherwise the error would tell whether a hidden row
-/// satisfies the predicates that cross the barrier.
+/// A barrier with such an error fails as a whole. Otherwise the error would tell whether a hidden
+/// row satisfies the predicates that cross the barrier.
 pub(super) fn fold_settings(
     mir: &mut Mir,
     settings: &dyn planner::Settings,

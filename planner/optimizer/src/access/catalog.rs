@@ -147,8 +147,8 @@ pub trait Definitions {
     /// depends on the views through which it is read.
     fn query(&self, catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Arc<Mir>, SqlError>;
 
-    /// The same without the policies of the view's inputs. A materialized view has the same rows for
-    /// all readers, also where it is computed from its definition.
+    /// The same without the policies of the view's inputs. A materialized view has the same rows
+    /// for all readers, also where it is computed from its definition.
     fn maintained_query(
         &self,
         catalog: &Catalog,
@@ -158,8 +158,8 @@ pub trait Definitions {
         self.query(catalog, id, sql)
     }
 
-    /// Whether policies apply below a plain view. Its indexes then have rows that the reader must not
-    /// see.
+    /// Whether policies apply below a plain view. Its indexes then have rows that the reader must
+    /// not see.
     fn is_restricted(&self, _catalog: &Catalog, _view: GlobalId) -> bool {
         false
     }

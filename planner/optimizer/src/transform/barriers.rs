@@ -23,7 +23,7 @@
 
 use crate::mir_mfp::below_block;
 use plan::mir::Id;
-use plan::{Mir, ScalarExpr};
+use plan::{Func, Mir, ScalarExpr};
 use planner::mir::{expr, visit_scalars};
 use repr::SqlType;
 
@@ -72,17 +72,19 @@ fn needs_barriers(node: &Mir, is_filtered: bool) -> bool {
 }
 
 fn uses_session(scalar: &ScalarExpr) -> bool {
-    let mut found = false;
-    scalar.visit(&mut |part| {
-        found |= matches!(part, ScalarExpr::Call { func, .. } if func.def().reads_catalog || func.def().asks_session);
-    });
-    found
+    has_call(scalar, |func, _| {
+        func.def().reads_catalog || func.def().asks_session
+    })
 }
 
 fn may_exhaust_memory(scalar: &ScalarExpr) -> bool {
+    has_call(scalar, |func, ty| func.def().can_error && !is_small(ty))
+}
+
+fn has_call(scalar: &ScalarExpr, is_wanted: fn(Func, &SqlType) -> bool) -> bool {
     let mut found = false;
     scalar.visit(&mut |part| {
-        found |= matches!(part, ScalarExpr::Call { func, ty, .. } if func.def().can_error && !is_small(ty));
+        found |= matches!(part, ScalarExpr::Call { func, ty, .. } if is_wanted(*func, ty));
     });
     found
 }

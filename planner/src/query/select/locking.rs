@@ -121,8 +121,8 @@ pub(super) fn own_locks(qcx: &QueryContext<'_>) -> Vec<Clause> {
     }
 }
 
-/// The conditions of the policies for UPDATE on the locked tables, over the columns of FROM. They need
-/// no barrier, because the role may read the rows that they leave out.
+/// The conditions of the policies for UPDATE on the locked tables, over the columns of FROM. They
+/// need no barrier, because the role may read the rows that they leave out.
 pub(super) fn update_policies(
     qcx: &QueryContext<'_>,
     clauses: &[Clause],

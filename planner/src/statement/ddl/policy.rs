@@ -248,8 +248,8 @@ fn stored_condition(session: &SessionView<'_>, item: &Item, sql: &str) -> Result
     Ok(if is_same { qualified } else { sql })
 }
 
-/// Qualifies the relation's own columns if there are subqueries, whose tables may get columns with the
-/// same names later.
+/// Qualifies the relation's own columns if there are subqueries, whose tables may get columns with
+/// the same names later.
 fn with_qualified_columns(item: &Item, sql: &str, mentions: &Mentions) -> String {
     if mentions
         .relations

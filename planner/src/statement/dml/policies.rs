@@ -8,8 +8,8 @@
 //! | ON CONFLICT DO UPDATE | | USING and WITH CHECK of UPDATE |
 //! | MERGE | | the conditions of the action |
 //!
-//! If the statement names a column of the table, the policies for SELECT apply as well. That is known
-//! only after all its expressions are planned, so the functions here are called last.
+//! If the statement names a column of the table, the policies for SELECT apply as well. That is
+//! known only after all its expressions are planned, so the functions here are called last.
 
 use super::Target;
 use super::session_relations::{CHECKED_ROWS, TARGET_ROWS};

@@ -50,8 +50,8 @@ pub(super) struct Need {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Holder {
     Session,
-    /// The session's role, for a name in a policy or in a view with `security_invoker`. It needs no USAGE
-    /// on the schema.
+    /// The session's role, for a name in a policy or in a view with `security_invoker`. It needs no
+    /// USAGE on the schema.
     Invoker,
     /// The owner of a view; `owner` once the view has been dropped.
     View {
@@ -75,8 +75,8 @@ enum AccessKind {
 }
 
 impl Holder {
-    /// The role as which a view uses its inputs. Below a materialized view, the owner of that takes the
-    /// place of the current user.
+    /// The role as which a view uses its inputs. Below a materialized view, the owner of that takes
+    /// the place of the current user.
     fn of_inputs(catalog: &Catalog, view: &Item, maintained: Option<GlobalId>) -> Holder {
         let owned = if catalog.security_of(view.id).is_invoker {
             maintained

@@ -58,7 +58,8 @@ impl AppliedPolicies {
         if !self.hides_errors || !is_of_value {
             return error;
         }
-        SqlError::new(error.sqlstate, "an expression has failed").with_detail("The message is hidden, because the statement reads a materialized view with row-level security.")
+        SqlError::new(error.sqlstate, "an expression has failed")
+            .with_detail("The row-level security of a materialized view hides the message.")
     }
 
     /// A relation of the later catalog whose policies differ there.

@@ -121,8 +121,12 @@ fn apply_rule(pass: &mut ClausePass<'_>) -> Parse<()> {
 
 /// FOR UPDATE in CREATE POLICY is no locking clause.
 fn is_command_of_policy(pass: &ClausePass<'_>) -> bool {
+    let [first, second, ..] = pass.output.since(0) else {
+        return false;
+    };
     pass.outer_scopes.is_empty()
-        && matches!(pass.output.since(0), [first, second, ..] if super::is_keyword(first, Keyword::CREATE) && super::is_keyword(second, Keyword::POLICY))
+        && super::is_keyword(first, Keyword::CREATE)
+        && super::is_keyword(second, Keyword::POLICY)
 }
 
 struct ClausePass<'t> {

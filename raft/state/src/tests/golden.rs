@@ -518,7 +518,7 @@ fn policies_keep_their_bytes() {
             check: None,
         });
     }
-    let mut set = txn(token(1, 1, 2));
+    let mut set = txn(token(1, 2, 2));
     set.catalog_ops = vec![
         CatalogOp::SetSecurity {
             relation,
@@ -541,7 +541,10 @@ fn policies_keep_their_bytes() {
             .security_of(relation),
         security
     );
-    assert_eq!((xxh3_64(&command.encode()), xxh3_64(&bytes)), (0, 0));
+    assert_eq!(
+        (xxh3_64(&command.encode()), xxh3_64(&bytes)),
+        (490298830415978033, 16819247265071674210)
+    );
 }
 
 #[test]

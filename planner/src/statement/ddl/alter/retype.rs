@@ -109,8 +109,8 @@ fn check_generation(
         .with_hint("Drop the generated column, and add it again."))
 }
 
-/// Views, policies, and bodies of functions that are not strings, keep the types that they were made
-/// with.
+/// Views, policies, and bodies of functions that are not strings, keep the types that they were
+/// made with.
 fn check_type_is_free(
     session: &SessionView<'_>,
     draft: &Draft,

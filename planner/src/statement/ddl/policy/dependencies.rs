@@ -1,8 +1,8 @@
 //! The effects of other DDL on policies.
 //!
-//! Dependencies are not stored: the conditions that a change may [affect](Affected) are planned to find
-//! them. DROP asks before it is planned. After every statement, [`follow_changes`] writes new names into
-//! the conditions, and refuses the statement if one would mean something else.
+//! Dependencies are not stored: the conditions that a change may [affect](Affected) are planned to
+//! find them. DROP asks before it is planned. After every statement, [`follow_changes`] writes new
+//! names into the conditions, and refuses the statement if one would mean something else.
 
 use crate::plans::DropPlan;
 use crate::query::mentions::Mentions;
@@ -73,7 +73,8 @@ impl DropPlan {
         }
     }
 
-    /// DROP OWNED: takes the roles out of a relation's policies. A policy for no other role is dropped.
+    /// DROP OWNED: takes the roles out of a relation's policies. A policy for no other role is
+    /// dropped.
     pub(crate) fn drop_from_policies(
         &mut self,
         catalog: &Catalog,
@@ -109,8 +110,8 @@ impl DropPlan {
     }
 }
 
-/// The relations whose policies have other texts with the names of `after`. `redefined`: an object that
-/// the statement defines anew; if it is a function, its callers may mean something else.
+/// The relations whose policies have other texts with the names of `after`. `redefined`: an object
+/// that the statement defines anew; if it is a function, its callers may mean something else.
 ///
 /// # Errors
 /// 2BP01 if a condition cannot keep its meaning.

@@ -130,8 +130,8 @@ fn set_options(
     Ok(())
 }
 
-/// A warning for each materialized view without row-level security, and for each sink, that reads the
-/// relation.
+/// A warning for each materialized view without row-level security, and for each sink, that reads
+/// the relation.
 fn unprotected_copies(session: &SessionView<'_>, relation: &Item) -> Vec<Notice> {
     let catalog = session.catalog;
     let copies = catalog.items.values().filter(|item| {
