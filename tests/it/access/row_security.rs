@@ -366,7 +366,11 @@ fn errors_plans_and_history_show_no_hidden_values() {
 fn policies_keep_lookups() {
     run(async {
         let node = Node::start();
-        let (admin, app) = (node.sql_after(SETUP).await, member(&node).await);
+        let admin = node.sql_after(SETUP).await;
+        // Only a superuser's session sees the access paths under a policy.
+        let app = node
+            .sql_after(r#"set role app; set request.jwt.claims = '{"sub": 1}'"#)
+            .await;
         all(
             &admin,
             &[
