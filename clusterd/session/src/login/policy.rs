@@ -283,7 +283,7 @@ mod tests {
         let start = client("[::ffff:10.0.0.1]:1", true);
         let rules = &mut Arc::make_mut(&mut catalog.logins).rules;
         rules.insert(20, rule(None, Method::Reject));
-        let rejected = Refusal::Rule(20, Method::Reject);
+        let rejected = Refusal::Rule(20);
         assert_eq!(PUBLIC.refuses_anyway(&catalog, &start), Some(rejected));
         let rules = &mut Arc::make_mut(&mut catalog.logins).rules;
         rules.insert(10, rule(Some(DatabaseId(7)), Method::Password));
