@@ -1,8 +1,8 @@
 //! The console: a page that every node serves from the binary, and its connection to the node.
 //!
 //! The page (`ui/`, bundled in `dist/`) signs in (`auth`) and opens one WebSocket (`socket`). Over
-//! that it runs the editor's statements (`editor`), subscribes (`subscribe`), and has queries repeated
-//! (`watch`). `protocol` lists the messages.
+//! that it runs the editor's statements (`editor`), subscribes (`subscribe`), and has queries
+//! repeated (`watch`). `protocol` lists the messages.
 //!
 //! What this is not: it knows no facts about the environment. The page gets them all by SQL, in
 //! ordinary sessions of the signed-in role.

@@ -1,5 +1,6 @@
-//! Subscriptions of the page. Those to a query use the protocol of GET /live, with the console's cookie.
-//! A SUBSCRIBE statement with options needs every timestamp, so it runs as a job of the main socket.
+//! Subscriptions of the page. Those to a query use the protocol of GET /live, with the console's
+//! cookie. A SUBSCRIBE statement with options needs every timestamp, so it runs as a job of the
+//! main socket.
 
 use crate::auth;
 use crate::job::JobContext;

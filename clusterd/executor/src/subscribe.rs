@@ -1,8 +1,8 @@
 //! SUBSCRIBE: plans the subscription and starts it.
 //!
-//! The query becomes a `definition`, which needs no session, and a `shared_plan`. A `follower` computes
-//! its changes from the streams of the node. For SUBSCRIBE, a `driver` runs that follower, or a dataflow
-//! in its place. A socket runs the followers of its [`live`] queries itself.
+//! The query becomes a `definition`, which needs no session, and a `shared_plan`. A `follower`
+//! computes its changes from the streams of the node. For SUBSCRIBE, a `driver` runs that follower,
+//! or a dataflow in its place. A socket runs the followers of its [`live`] queries itself.
 
 mod definition;
 mod driver;

@@ -72,8 +72,8 @@ pub struct SessionStart {
     /// The password, if it was sent as text.
     pub password: Option<Password>,
     pub token: Option<Bearer>,
-    /// The client is a page of another origin, or has named its token itself. So that cannot be a token
-    /// for another system, which a proxy has passed on.
+    /// The client is a page of another origin, or has named its token itself. So that cannot be a
+    /// token for another system, which a proxy has passed on.
     pub needs_token: bool,
     /// The common name in the client's certificate, which was verified.
     pub certified: Option<String>,

@@ -7,7 +7,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::sync::oneshot;
 
-/// Runs whether it is awaited or not, until it is dropped. Must not be polled after it has returned.
+/// Runs whether it is awaited or not, until it is dropped. Must not be polled after it has
+/// returned.
 pub struct OwnedTask<T> {
     done: oneshot::Receiver<T>,
     handle: TaskHandle,

@@ -100,8 +100,8 @@ impl FromRequestParts<RouteState> for Ready {
     }
 }
 
-/// The permit that a long response holds. Meanwhile its connection counts as a stream, and leaves its
-/// place to other requests.
+/// The permit that a long response holds. Meanwhile its connection counts as a stream, and leaves
+/// its place to other requests.
 pub struct StreamPermit {
     _permit: OwnedSemaphorePermit,
     _connection: Option<serve::StreamingConnection>,

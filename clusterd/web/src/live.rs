@@ -1,7 +1,7 @@
 //! GET /live: a WebSocket with one session, whose subscriptions advance together.
 //!
-//! The first message logs the client in. From then on one task answers its requests (`protocol`), and
-//! does the work of its `subscriptions`.
+//! The first message logs the client in. From then on one task answers its requests (`protocol`),
+//! and does the work of its `subscriptions`.
 
 mod connection;
 mod protocol;
@@ -238,8 +238,8 @@ async fn answer(
     }
 }
 
-/// Sends a heartbeat if the socket is silent. A node without a majority closes it instead, so that the
-/// client finds another node.
+/// Sends a heartbeat if the socket is silent. A node without a majority closes it instead, so that
+/// the client finds another node.
 async fn keep_alive(adapter: &Adapter, connection: &mut Connection<'_>) -> Result<()> {
     if adapter.host.clock.now().since(connection.sent_at()) < HEARTBEAT_AFTER {
         return Ok(());

@@ -1,8 +1,8 @@
 //! Requests of web pages from other origins.
 //!
-//! A browser sends such requests for any page, from the visitor's address and with the credentials that
-//! it has stored. So an origin has to be listed in `--http-origins`, and its requests need a token,
-//! which only the page itself can add.
+//! A browser sends such requests for any page, from the visitor's address and with the credentials
+//! that it has stored. So an origin has to be listed in `--http-origins`, and its requests need a
+//! token, which only the page itself can add.
 
 use crate::{RouteState, credentials, error_body};
 use axum::Json;

@@ -1,6 +1,7 @@
-//! Subscribers that stay connected while rows, definitions and policies change: a socket and a session
-//! with cursors for each method of computing changes. There is one change between two checks, so at each
-//! progress message a subscriber must have the interpreter's answer from before or after that change.
+//! Subscribers that stay connected while rows, definitions and policies change: a socket and a
+//! session with cursors for each method of computing changes. There is one change between two
+//! checks, so at each progress message a subscriber must have the interpreter's answer from before
+//! or after that change.
 
 use std::net::SocketAddr;
 
@@ -69,7 +70,8 @@ impl Watchers {
         })
     }
 
-    /// Apart from the run's own, so that a seed gives the same tables and queries without subscribers.
+    /// Apart from the run's own, so that a seed gives the same tables and queries without
+    /// subscribers.
     pub fn dice(&mut self) -> &mut Dice {
         &mut self.dice
     }
@@ -118,7 +120,8 @@ impl Watchers {
         for query in &self.queries {
             after.extend(self.interpreter.rows(query).await);
         }
-        // A subscription keeps the functions that it has begun with, and ends with an error of its query.
+        // A subscription keeps the functions that it has begun with, and ends with an error of its
+        // query.
         if change.starts_with("create or replace") || after.len() < self.queries.len() {
             return self.watch(self.queries.clone()).await;
         }

@@ -1,9 +1,10 @@
 //! Pages of a team board on sockets behind a balancer, with JWTs and a membership policy.
 //!
-//! Each user belongs to one team for good, and now and then to the shared team 0. A writer changes cards
-//! and memberships. At every progress, a page's totals and its top card must follow from its cards, which
-//! must be those of its teams. So it neither mixes timestamps nor shows another tenant. Comparisons with
-//! AS OF find gaps and repeats, and each user must see its own write after `sync`.
+//! Each user belongs to one team for good, and now and then to the shared team 0. A writer changes
+//! cards and memberships. At every progress, a page's totals and its top card must follow from its
+//! cards, which must be those of its teams. So it neither mixes timestamps nor shows another
+//! tenant. Comparisons with AS OF find gaps and repeats, and each user must see its own write after
+//! `sync`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

@@ -13,7 +13,8 @@ pub struct ResumeToken {
     pub fingerprint: Option<Fingerprint>,
 }
 
-/// Proves that a role has subscribed to a query, with certain definitions and values, from a time on.
+/// Proves that a role has subscribed to a query, with certain definitions and values, from a time
+/// on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fingerprint {
     pub since: Timestamp,

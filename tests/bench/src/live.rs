@@ -1,5 +1,5 @@
-//! Thousands of sockets with five subscriptions each, under a membership policy. Costs are processor time
-//! of the node; the clients share its cores.
+//! Thousands of sockets with five subscriptions each, under a membership policy. Costs are
+//! processor time of the node; the clients share its cores.
 
 mod board;
 mod notified;
@@ -235,7 +235,8 @@ impl Subject {
         Ok(self.cost_ms(self.users, writes).await?.1)
     }
 
-    /// The cost of a prepared lookup under a policy, relative to that in an equal table without one.
+    /// The cost of a prepared lookup under a policy, relative to that in an equal table without
+    /// one.
     async fn policy_cost(&self) -> Result<f64> {
         for table in ["open", "guarded"] {
             must(&self.sql, &format!("create table {table} (k int primary key, owner int);

@@ -99,7 +99,8 @@ enum Command {
     Storage(storage::Options),
     /// Views larger than memory: each kind of operator is built, updated, read and restarted.
     State(state::Options),
-    /// Subscriptions on sockets under a membership policy, beside PostgreSQL with LISTEN and a pool.
+    /// Subscriptions on sockets under a membership policy, beside PostgreSQL with LISTEN and a
+    /// pool.
     Live(live::Options),
 }
 

@@ -1,4 +1,5 @@
-//! Logins by JWT: which tokens are accepted, where keys come from, and what such sessions cannot do.
+//! Logins by JWT: which tokens are accepted, where keys come from, and what such sessions cannot
+//! do.
 
 use std::sync::Arc;
 
@@ -482,7 +483,8 @@ fn pages_of_other_origins_must_be_listed_and_have_a_token() {
         };
         assert_eq!(code(open(json!({})).await), "28P01");
         open(json!({ "token": token(7) })).await.expect("a socket");
-        // Without a rule, a token that a proxy passes on is ignored, but that gives a page no trust.
+        // Without a rule, a token that a proxy passes on is ignored, but that gives a page no
+        // trust.
         all(&sql, &["drop authentication rule 100"]).await;
         assert_answer(&node, &token(7), "clusterd 0").await;
         assert!(request(&node, "POST", &with_token).await.contains("28P01"));

@@ -1,5 +1,5 @@
-//! SUBSCRIBE follows the streams of its node. The tests count runs and dataflows, because a fallback
-//! would give the same rows.
+//! SUBSCRIBE follows the streams of its node. The tests count runs and dataflows, because a
+//! fallback would give the same rows.
 
 use harness::Sql;
 

@@ -1,4 +1,5 @@
-//! Runs the query of a subscription outside of any statement, and records the key ranges that it reads.
+//! Runs the query of a subscription outside of any statement, and records the key ranges that it
+//! reads.
 
 use super::ANY_ANSWER;
 use super::arranged::{ArrangedInputs, PeekContext};

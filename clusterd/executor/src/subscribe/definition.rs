@@ -54,7 +54,8 @@ impl Interval {
 }
 
 impl Definition {
-    /// Inlines plain views, with the policies of their inputs. `bind` then replaces values such as `now()` in the query.
+    /// Inlines plain views, with the policies of their inputs. `bind` then replaces values such as
+    /// `now()` in the query.
     pub fn new(
         plan: &SubscribePlan,
         catalog: &Arc<Catalog>,

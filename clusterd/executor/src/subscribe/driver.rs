@@ -1,9 +1,11 @@
-//! The task of a SUBSCRIBE. It queues the changes of every timestamp, whether the client reads or not.
+//! The task of a SUBSCRIBE. It queues the changes of every timestamp, whether the client reads or
+//! not.
 //!
-//! Usually a [`Follower`] computes them. Where that cannot go on, a dataflow of the subscription's own
+//! Usually a [`Follower`] computes them. Where that cannot go on, a dataflow of the subscription's
+//! own
 //! *bridges* the gap from the last progress: times that streams no longer have, the replacement of a
-//! view, a result that a query cannot hold. Once that dataflow has reached the present, a new follower
-//! takes over.
+//! view, a result that a query cannot hold. Once that dataflow has reached the present, a new
+//! follower takes over.
 
 use super::definition::{Definition, Interval};
 use super::envelope::{self, Update};
@@ -61,7 +63,8 @@ pub(super) enum Beginning {
     Shared(Arc<SharedPlan>),
     Dataflow {
         bridge: Box<Bridge>,
-        /// The time of the dataflow's initial rows: that of the subscription, or a later one with the same rows.
+        /// The time of the dataflow's initial rows: that of the subscription, or a later one with
+        /// the same rows.
         begin: Timestamp,
         /// The initial rows, unless the dataflow sends them.
         start: Option<Start>,
@@ -142,8 +145,8 @@ impl DriverConfig {
         .await
     }
 
-    /// A role that has reached its limit of dataflows still gets a short bridge, without a permit, for a
-    /// query that a follower can compute at `now`.
+    /// A role that has reached its limit of dataflows still gets a short bridge, without a permit,
+    /// for a query that a follower can compute at `now`.
     pub async fn admit_dataflow(
         &self,
         plan: Option<&Arc<SharedPlan>>,
@@ -304,7 +307,8 @@ impl Driver {
         outcome
     }
 
-    /// Continues with a new plan if only the access paths have changed, and otherwise with a bridge.
+    /// Continues with a new plan if only the access paths have changed, and otherwise with a
+    /// bridge.
     async fn recover(
         &mut self,
         mut follower: Follower,
@@ -327,8 +331,8 @@ impl Driver {
                 .dependencies;
             dependencies.check(catalog)?;
             if dependencies.next_switch(catalog).is_none() {
-                // The old streams are still right, and the new plan may not be readable before now. If
-                // this fails, the bridge computes the rest.
+                // The old streams are still right, and the new plan may not be readable before now.
+                // If this fails, the bridge computes the rest.
                 let exists = dependencies.check_relations_exist(catalog);
                 if let Ok(until) = follower.reach(if exists.is_ok() { now } else { 0 }).await {
                     let _ = self.forward(&mut follower, until.min(now + 1)).await;
@@ -352,8 +356,8 @@ impl Driver {
         permit: Option<DataflowPermit>,
     ) -> Result<Source> {
         let state = self.latest();
-        // The dataflow of a replaced view stays readable up to the switch. Other views that have lost
-        // theirs are computed from their tables.
+        // The dataflow of a replaced view stays readable up to the switch. Other views that have
+        // lost theirs are computed from their tables.
         let mut skipped = plan.lost_arrangements(state.catalog());
         skipped.extend(state.indexes_without(interval.as_of));
         skipped.retain(|id| {

@@ -1,7 +1,7 @@
 //! Computes the changes of one query from the streams of its inputs.
 //!
-//! A follower keeps no rows, only the [key ranges](batch_executor::KeyRange) on which its result depends.
-//! After a hit it takes a *step*, by one of these methods:
+//! A follower keeps no rows, only the [key ranges](batch_executor::KeyRange) on which its result
+//! depends. After a hit it takes a *step*, by one of these methods:
 //!
 //! ```text
 //! delta      run the query over the changed rows of one input, and watch the ranges of that run, too
@@ -116,8 +116,8 @@ impl Follower {
         }
     }
 
-    /// Begins to watch, and returns the current rows, which may have `bytes_max`. With `None` they are
-    /// not wanted, and computed only if their ranges are not known otherwise.
+    /// Begins to watch, and returns the current rows, which may have `bytes_max`. With `None` they
+    /// are not wanted, and computed only if their ranges are not known otherwise.
     pub async fn start(
         &mut self,
         bytes_max: Option<usize>,
@@ -187,8 +187,8 @@ impl Follower {
         self.watches.iter().filter_map(Watch::first_hit).min()
     }
 
-    /// Waits until this node and all streams have the changes through `time`. Returns the time before
-    /// which they have all changes. Cancel-safe.
+    /// Waits until this node and all streams have the changes through `time`. Returns the time
+    /// before which they have all changes. Cancel-safe.
     pub async fn reach(&self, time: Timestamp) -> Result<Timestamp, Interruption> {
         let mut upper = Timestamp::MAX;
         for watch in &self.watches {
@@ -207,8 +207,8 @@ impl Follower {
         }
     }
 
-    /// The next changes before `until`, which [`Follower::reach`] must have returned. `None`: there are
-    /// no more. The caller checks that the plan is current.
+    /// The next changes before `until`, which [`Follower::reach`] must have returned. `None`: there
+    /// are no more. The caller checks that the plan is current.
     pub async fn step(
         &mut self,
         until: Timestamp,

@@ -1,6 +1,6 @@
-//! The subscriptions of a socket. Unlike SUBSCRIBE, they add up the changes of several timestamps and
-//! queue nothing: the socket asks for changes when it can send them. After an [`Interruption`] it
-//! starts a subscription again.
+//! The subscriptions of a socket. Unlike SUBSCRIBE, they add up the changes of several timestamps
+//! and queue nothing: the socket asks for changes when it can send them. After an [`Interruption`]
+//! it starts a subscription again.
 
 use super::definition::Definition;
 use super::follower::{Follower, Interruption, Rows, Timestamps, sharing_key};
@@ -37,8 +37,8 @@ use syntax::ast::{QueryStatement, Statement, Subscribe, SubscribeRelation};
 /// The size of the first rows of a subscription, and of the memory for computing them.
 pub const FIRST_ROWS_BYTES_MAX: usize = 64 << 20;
 
-/// The plans that the sockets of a node use, by text, session settings, and versions of the catalog and
-/// of the usable indexes.
+/// The plans that the sockets of a node use, by text, session settings, and versions of the catalog
+/// and of the usable indexes.
 #[derive(Default)]
 pub struct LivePlans(WeakMap<(Arc<str>, [u64; 3]), LivePlan>);
 
@@ -216,8 +216,8 @@ impl LivePlan {
         })
     }
 
-    /// Plans the text again, once for each version of the catalog. A name in it may mean another object
-    /// or function now, or one that the role may not use. [`LiveQuery::check`] fails then.
+    /// Plans the text again, once for each version of the catalog. A name in it may mean another
+    /// object or function now, or one that the role may not use. [`LiveQuery::check`] fails then.
     pub fn verify(&self, attempt: &Attempt<'_>, point: &ReadPoint) {
         let version = point.state.catalog().version;
         if version <= self.verified_at.load(Ordering::Acquire) {
@@ -286,7 +286,8 @@ impl BoundLiveQuery {
         &self.plan
     }
 
-    /// Starts at the read point `now`. If the client's token cannot be used, it gets the whole result.
+    /// Starts at the read point `now`. If the client's token cannot be used, it gets the whole
+    /// result.
     pub fn start(
         self,
         subscriber: Arc<Subscriber>,
@@ -385,8 +386,8 @@ impl LiveQuery {
         self.follower.first_hit()
     }
 
-    /// Waits until the changes through `time` can be computed. Returns the time before which all can.
-    /// Cancel-safe.
+    /// Waits until the changes through `time` can be computed. Returns the time before which all
+    /// can. Cancel-safe.
     pub async fn reach(&self, time: Timestamp) -> Result<Timestamp, Interruption> {
         self.follower
             .reach(time)
@@ -407,7 +408,8 @@ impl LiveQuery {
         }
     }
 
-    /// The next changes before `until`, which [`LiveQuery::reach`] has returned. `None`: there are no more.
+    /// The next changes before `until`, which [`LiveQuery::reach`] has returned. `None`: there are
+    /// no more.
     pub async fn step(&mut self, until: Timestamp) -> Result<Option<Arc<Step>>, Interruption> {
         self.follower
             .step(until, Timestamps::Merged)

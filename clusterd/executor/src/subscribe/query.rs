@@ -51,7 +51,8 @@ impl Planned {
 }
 
 impl Query {
-    /// The query must read only tables and maintained views. `catalog` may be older than the node's.
+    /// The query must read only tables and maintained views. `catalog` may be older than the
+    /// node's.
     pub fn plan(self, catalog: &Catalog, adapter: &Adapter) -> Result<Planned> {
         let (state, built) = (
             adapter.env.storage().view(),

@@ -1,13 +1,13 @@
 //! Decides whether a subscriber's rows are still those of its statement.
 //!
 //! The changes after a time fit only rows that were computed in the same way. The *identity*
-//! hashes the role, the columns, and the query with its views, functions, parameters, settings and values
-//! such as `now()` written out. It does not depend on indexes, constraints or the node.
+//! hashes the role, the columns, and the query with its views, functions, parameters, settings and
+//! values such as `now()` written out. It does not depend on indexes, constraints or the node.
 //! Materialized views of the subscription's CLUSTER stay as they are: their history has the
 //! difference of a replacement, or else begins after it.
 //!
-//! A token has a [`Fingerprint`] of the identity, which only a node can make. So a client cannot use a
-//! token to read times before it subscribed, which a policy may forbid.
+//! A token has a [`Fingerprint`] of the identity, which only a node can make. So a client cannot
+//! use a token to read times before it subscribed, which a policy may forbid.
 
 use crate::prepare::compile::{ViewDefinitions, plan_check};
 use hmac::{Hmac, KeyInit, Mac};

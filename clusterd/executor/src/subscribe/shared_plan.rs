@@ -67,7 +67,8 @@ impl SharedPlan {
             return Ok(None);
         };
         bind_settings(&mut mir, &definition.format);
-        // A run would have to wait for the arrangements of a table, whose rows are on this node anyway.
+        // A run would have to wait for the arrangements of a table, whose rows are on this node
+        // anyway.
         indexes
             .values_mut()
             .filter(|of| of.stored.is_some())

@@ -63,7 +63,8 @@ impl Subscriber {
             .dataflow_permit(&self.role, self.dataflows_max)
     }
 
-    /// Plans within the limits of memory and stack. `work` must change nothing: see [`plan::budget`].
+    /// Plans within the limits of memory and stack. `work` must change nothing: see
+    /// [`plan::budget`].
     pub(super) fn plan<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
         host::block_in_place(|| plan::budget::within(Arc::clone(&self.runner.cancel) as _, work))?.0
     }

@@ -1,5 +1,5 @@
-//! The state that the subscribers of a node share: streams of changes, the results of equal runs, and
-//! the limits that keep one subscriber from delaying the others. `executor::subscribe` uses it.
+//! The state that the subscribers of a node share: streams of changes, the results of equal runs,
+//! and the limits that keep one subscriber from delaying the others. `executor::subscribe` uses it.
 
 mod router;
 mod stream;
@@ -31,8 +31,8 @@ const STARTS_PER_ROUND: usize = 4;
 const LONG_RUN_TURN: Duration = Duration::from_millis(250);
 const START_BACKLOG_MAX: Duration = Duration::from_secs(10);
 
-/// Identifies something that subscribers share. A collision would show one user the rows of another,
-/// so the hash is a cryptographic one.
+/// Identifies something that subscribers share. A collision would show one user the rows of
+/// another, so the hash is a cryptographic one.
 pub type Digest = [u8; 32];
 
 pub fn digest(value: &impl Serialize) -> Digest {
@@ -136,8 +136,9 @@ impl SharedSubscriptions {
         })
     }
 
-    /// Long runs take turns, so that they leave half of the cores to the short ones. A turn ends when
-    /// the result is dropped, or after [`LONG_RUN_TURN`], so that no run keeps the others waiting.
+    /// Long runs take turns, so that they leave half of the cores to the short ones. A turn ends
+    /// when the result is dropped, or after [`LONG_RUN_TURN`], so that no run keeps the others
+    /// waiting.
     pub async fn long_run_turn(&self, host: &Host) -> OwnedTask<()> {
         let permit = Arc::clone(&self.long_runs).acquire_owned().await;
         let clock = Arc::clone(&host.clock);
@@ -193,7 +194,8 @@ impl Drop for DataflowPermit {
     }
 }
 
-/// A connection's share of the progress messages. The number of references is that of the connections.
+/// A connection's share of the progress messages. The number of references is that of the
+/// connections.
 pub struct IdleTurns(Arc<()>);
 
 impl IdleTurns {

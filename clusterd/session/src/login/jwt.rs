@@ -1,8 +1,9 @@
 //! Logins by JSON Web Token.
 //!
-//! A token's issuer and audience select the rules that may accept it. The keys of such a rule verify it,
-//! and its `role` claim chooses among the rule's role and its members. The session gets the claims as
-//! settings that it cannot change, and ends when the token expires or the rule is dropped.
+//! A token's issuer and audience select the rules that may accept it. The keys of such a rule
+//! verify it, and its `role` claim chooses among the rule's role and its members. The session gets
+//! the claims as settings that it cannot change, and ends when the token expires or the rule is
+//! dropped.
 
 mod issuers;
 mod keys;

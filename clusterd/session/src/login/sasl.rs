@@ -65,7 +65,8 @@ impl Adapter {
         }
     }
 
-    /// Asks the client for a JWT, which it sends as a password in clear text. The token decides the role.
+    /// Asks the client for a JWT, which it sends as a password in clear text. The token decides the
+    /// role.
     pub async fn ask_for_jwt(
         &self,
         login: &mut Login,

@@ -1,5 +1,5 @@
-//! The settings of a session that has logged in by JWT. Its user shares a role with strangers, so it
-//! can change neither a value that a policy may trust, nor a limit that protects the others.
+//! The settings of a session that has logged in by JWT. Its user shares a role with strangers, so
+//! it can change neither a value that a policy may trust, nor a limit that protects the others.
 
 use super::{Settings, parse_millis};
 use repr::error::Result;

@@ -34,7 +34,8 @@ const FETCH_BYTES_MAX: usize = 64 << 20;
 /// The rights of a subscription. Its task renews them, and they are checked before rows leave.
 pub type SharedAdmission = Arc<Mutex<Admission>>;
 
-/// A running SUBSCRIBE. A task computes its changes whether the client reads or not, and queues them.
+/// A running SUBSCRIBE. A task computes its changes whether the client reads or not, and queues
+/// them.
 pub struct Subscription {
     pub desc: Arc<RelationDesc>,
     /// See [`SubscribePlan::order_by`].

@@ -81,8 +81,8 @@ impl StatementValues<'_> {
         self.replace_in_plan(mir, &[Unmaterializable::Now])
     }
 
-    /// The same for the query of a subscription. Below a security barrier `now()` is the logical time,
-    /// or a subscriber would keep an access that has expired.
+    /// The same for the query of a subscription. Below a security barrier `now()` is the logical
+    /// time, or a subscriber would keep an access that has expired.
     pub fn put_into_subscription(&self, mir: &mut Mir) -> bool {
         mir.visit_mut_post(&mut |node| {
             if matches!(node, Mir::Barrier { .. }) {

@@ -1,5 +1,5 @@
-//! Sends and receives the messages of one socket. Nothing is queued: a client that reads slowly makes
-//! its own task wait.
+//! Sends and receives the messages of one socket. Nothing is queued: a client that reads slowly
+//! makes its own task wait.
 
 use super::protocol::{Reply, Request};
 use crate::websocket::{WebSocket, violation};

@@ -1,9 +1,9 @@
 //! The subscriptions of one socket, which advance together.
 //!
 //! A subscription starts in a task of its own, and joins the running ones with the others of its
-//! request. A *round* brings all running subscriptions to one timestamp, and ends with `progress`. One
-//! that is interrupted starts again, and there is no round until it is back, because the client still
-//! shows its old rows.
+//! request. A *round* brings all running subscriptions to one timestamp, and ends with `progress`.
+//! One that is interrupted starts again, and there is no round until it is back, because the client
+//! still shows its old rows.
 
 use super::connection::Connection;
 use super::protocol::{Change, Id, Reply, SubscriptionRequest};
@@ -44,7 +44,8 @@ pub struct Subscriptions {
     /// The timestamp of the last `progress`, and whether the client waits for the next one.
     progress: Timestamp,
     owes_progress: bool,
-    /// Keeps the history from the last `progress` on, so that the client can resume on another node.
+    /// Keeps the history from the last `progress` on, so that the client can resume on another
+    /// node.
     lease: Option<SubscriptionLease>,
     requests: u64,
 }
@@ -286,7 +287,8 @@ impl Subscriptions {
         }
     }
 
-    /// Brings all running subscriptions to the newest time that their streams have, at least to `time`.
+    /// Brings all running subscriptions to the newest time that their streams have, at least to
+    /// `time`.
     async fn round(&mut self, time: Timestamp, connection: &mut Connection<'_>) -> Result<()> {
         let mut until = {
             let (point, attempt) = (latest_state(self.session.adapter()), self.session.attempt());
@@ -527,7 +529,8 @@ async fn advance(
     Ok(outcome)
 }
 
-/// Checks the rights before each message, because the one before may have waited long for the client.
+/// Checks the rights before each message, because the one before may have waited long for the
+/// client.
 async fn send_rows(
     session: &Session,
     id: Id,

@@ -65,7 +65,7 @@ enum Part {
     /// The rows found last are relation `id`; where they were named.
     Step {
         id: u64,
-        scope: Scope,
+        scope: Box<Scope>,
         named: Option<usize>,
     },
 }
@@ -305,7 +305,7 @@ fn member<'e>(
                 types: scope.types(),
                 params: vec![],
             };
-            Ok((hir, scope.clone()))
+            Ok((hir, Scope::clone(scope)))
         }
     }
 }
@@ -340,7 +340,7 @@ fn plan_member<'e>(
             scope.is_working = true;
             set(State::Planning(Part::Step {
                 id,
-                scope,
+                scope: Box::new(scope),
                 named: None,
             }));
             let step = set_expr(qcx, right, env)?;

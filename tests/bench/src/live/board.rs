@@ -102,8 +102,8 @@ impl Deliveries {
     }
 }
 
-/// Offers so many deliveries a second, by changing each card at most once. Returns the rate that was
-/// reached, and the 99th percentile of the latency in milliseconds.
+/// Offers so many deliveries a second, by changing each card at most once. Returns the rate that
+/// was reached, and the 99th percentile of the latency in milliseconds.
 pub async fn load(
     sql: &Sql,
     deliveries: &Deliveries,

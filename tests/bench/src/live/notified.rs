@@ -1,5 +1,6 @@
-//! The same deliveries with PostgreSQL: a trigger notifies one listener, and a pool repeats the query of
-//! each user in the team. There are no sockets and no policies, and no result is compared with the last.
+//! The same deliveries with PostgreSQL: a trigger notifies one listener, and a pool repeats the
+//! query of each user in the team. There are no sockets and no policies, and no result is compared
+//! with the last.
 
 use std::sync::Arc;
 

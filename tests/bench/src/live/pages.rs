@@ -38,7 +38,8 @@ pub async fn connect(at: SocketAddr, users: Range<usize>) -> Result<Vec<LiveClie
 }
 
 impl Pages {
-    /// Subscribes on the sockets of the users from 0 on, all at once, and waits for their first rows.
+    /// Subscribes on the sockets of the users from 0 on, all at once, and waits for their first
+    /// rows.
     pub async fn open(
         sockets: Vec<LiveClient>,
         queries: &'static [&str],
@@ -82,7 +83,8 @@ impl Pages {
         Ok(pages)
     }
 
-    /// Waits until all pages have started their subscriptions. Returns how many of these have resumed.
+    /// Waits until all pages have started their subscriptions. Returns how many of these have
+    /// resumed.
     pub async fn complete(&mut self) -> Result<usize> {
         let mut resumed = 0;
         for _ in 0..self.tasks.len() {

@@ -17,7 +17,8 @@ impl Subscriber {
         Subscriber::declare(sql, &format!("{relation} with (progress)")).await
     }
 
-    /// A subscriber with a dataflow of its own, which falls behind while its CLUSTER has no replica.
+    /// A subscriber with a dataflow of its own, which falls behind while its CLUSTER has no
+    /// replica.
     pub async fn computed_in(node: &Node, cluster: &str, relation: &str) -> Subscriber {
         Subscriber::begin(
             node.sql_after("set clusterd.execution = 'dataflow'").await,

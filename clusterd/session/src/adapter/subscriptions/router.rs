@@ -1,9 +1,9 @@
 //! The recent changes of one stream, and the watchers that they concern.
 //!
-//! A key range begins with parts that have one value, such as `team = 7`. For each list of such parts
-//! there is a *route*, which indexes both the ranges and the retained changes by a hash of the values.
-//! So a change finds its watchers, and a new range its changes, without looking at any others. Ranges
-//! without such parts share one hash, and are tested one by one.
+//! A key range begins with parts that have one value, such as `team = 7`. For each list of such
+//! parts there is a *route*, which indexes both the ranges and the retained changes by a hash of
+//! the values. So a change finds its watchers, and a new range its changes, without looking at any
+//! others. Ranges without such parts share one hash, and are tested one by one.
 //!
 //! A change within a range is a *hit*. A watcher stores only the time of its first hit, and fetches
 //! the rows when it runs. So a slow watcher costs no memory, and an idle one needs no history.
@@ -26,7 +26,8 @@ const NO_HIT: Timestamp = Timestamp::MAX;
 
 pub(super) type Update = (Timestamp, Row, Diff);
 
-/// The ranges that one subscriber watches in one stream. Its times change only under the router's lock.
+/// The ranges that one subscriber watches in one stream. Its times change only under the router's
+/// lock.
 pub(super) struct Watcher {
     id: u64,
     ranges: Arc<[KeyRange]>,
@@ -255,8 +256,8 @@ impl Router {
         self.routes.retain(|route| !route.ranges.is_empty());
     }
 
-    /// Notes that the subscriber has the changes before `from`, and finds its next hit. Changes that
-    /// are no longer known count as one.
+    /// Notes that the subscriber has the changes before `from`, and finds its next hit. Changes
+    /// that are no longer known count as one.
     pub fn advance(&mut self, watcher: &Watcher, from: Timestamp) {
         let numbers = self.log.number_at(from)..self.log.end();
         let first_hit = if from < self.log.lower && !watcher.ranges.is_empty() {

@@ -38,8 +38,8 @@ struct Progress {
 }
 
 impl Stream {
-    /// The running stream with this key. If there is none, `plan` gives its dataflow, which must not
-    /// send initial rows.
+    /// The running stream with this key. If there is none, `plan` gives its dataflow, which must
+    /// not send initial rows.
     pub fn open(
         adapter: &Arc<Adapter>,
         key: Digest,

@@ -1,5 +1,5 @@
-//! The keys of the issuers that rules name. Each node fetches them itself, and keeps the old ones while
-//! an issuer is down.
+//! The keys of the issuers that rules name. Each node fetches them itself, and keeps the old ones
+//! while an issuer is down.
 
 use super::keys::{self, Key};
 use crate::adapter::Adapter;

@@ -74,8 +74,8 @@ pub(super) fn of_json(document: &Value) -> Vec<Key> {
         .collect()
 }
 
-/// The keys in the value of a secret. Whatever looks like a public key is never an HMAC secret, even if
-/// it cannot be used: everybody may know it.
+/// The keys in the value of a secret. Whatever looks like a public key is never an HMAC secret,
+/// even if it cannot be used: everybody may know it.
 pub(super) fn of_secret(value: &[u8]) -> Vec<Key> {
     let text = std::str::from_utf8(value).unwrap_or_default();
     if text.contains("\"kty\"") {

@@ -79,8 +79,8 @@ impl<'a> Token<'a> {
             && audiences.iter().any(|named| *named == options.audience)
     }
 
-    /// The claims and the time of expiry, if the token is genuine and valid now. Times are microseconds
-    /// since 1970.
+    /// The claims and the time of expiry, if the token is genuine and valid now. Times are
+    /// microseconds since 1970.
     pub fn verify(&self, keys: &[Key], now_us: u64) -> Result<(&Value, u64), Defect> {
         let algorithm = self.header["alg"].as_str().ok_or(Defect::Malformed)?;
         if !keys.iter().any(|key| {

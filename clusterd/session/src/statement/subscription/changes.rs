@@ -1,5 +1,5 @@
-//! The changes of a subscription that has a dataflow of its own. Each batch is compared with a catalog
-//! that is at least as new, before the client gets it.
+//! The changes of a subscription that has a dataflow of its own. Each batch is compared with a
+//! catalog that is at least as new, before the client gets it.
 
 use super::SharedAdmission;
 use super::switch::{PendingSwitch, RunningStage, Stage, SubscriptionReplanner};

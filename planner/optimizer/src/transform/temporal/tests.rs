@@ -275,9 +275,9 @@ fn the_time_may_come_from_another_query() {
 fn calls_that_only_compare_are_maintained() {
     for condition in [
         "d = any (array[current_date, current_date - n])",
-        "current_date - d = any (array[1, 7, null])",
+        "n > 1 and current_date - d = any (array[1, 7, null])",
         "current_date <> all ('{2023-02-28, 2023-03-02}'::date[])",
-        "now() > any (array[d, d + 1])",
+        "n > 1 and now() > any (array[d, d + 1])",
         "now() > all (array[tz, timestamptz '2023-03-01'])",
         "(tz, timestamptz '2023-03-01') overlaps (now() - interval '1 day', now())",
         "not (now(), tz) overlaps (timestamptz '2023-02-28 12:00', interval '1 day')",
