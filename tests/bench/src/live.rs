@@ -61,7 +61,7 @@ pub async fn run(options: &Options) -> Result<()> {
         options.sockets,
         options.sockets * PAGE.len()
     );
-    let server = Launch::new(&options.binary, dir.path().join("data"))
+    let server = Launch::new(&options.binary, dir.path().join("alone"))
         .alone()
         .start()?;
     let subject = Subject {
