@@ -1,7 +1,8 @@
 //! SUBSCRIBE follows the streams of its node. The tests count runs and dataflows, because a
 //! fallback would give the same rows.
 
-use harness::Sql;
+use futures::TryStreamExt;
+use harness::{Sql, sqlstate};
 
 use crate::support::node::{Node, all, column, refusal, run};
 use crate::support::wait::until;
@@ -231,8 +232,19 @@ fn queued_changes_do_not_leave_after_a_revoke() {
             .await;
         all(&sql, &["insert into t values (2)"]).await;
         until("the change is computed", async || counts(&node)[0] == 1).await;
-        all(&sql, &["revoke select on t from ann"]).await;
+        // Unlike a cursor, COPY has no further statement that would check the privilege.
+        let copying = node.sql_after("set role ann").await;
+        let copy = "copy (subscribe (select count(*) from t)) to stdout";
+        let mut rows = Box::pin(copying.client().copy_out(copy).await.expect("it starts"));
+        rows.try_next().await.expect("the first row");
+        all(
+            &sql,
+            &["revoke select on t from ann", "insert into t values (3)"],
+        )
+        .await;
         assert!(refusal(&ann, "fetch 1 c").await.starts_with("42501"));
+        let error = rows.try_next().await.expect_err("no further row");
+        assert_eq!(sqlstate(&error), "42501");
     });
 }
 

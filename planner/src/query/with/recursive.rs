@@ -56,7 +56,7 @@ pub(crate) struct Group<'e> {
 enum State {
     Waiting,
     Planning(Part),
-    Planned(Planned),
+    Planned(Box<Planned>),
 }
 
 /// The part of a query that is being planned, and what it means that it names itself.
@@ -371,7 +371,7 @@ fn plan_member<'e>(
     let (hir, scope) = relation;
     let (planned, bound) = bound(qcx, hir, scope, group.env);
     group.bound.borrow_mut().extend(bound);
-    set(State::Planned(planned));
+    set(State::Planned(Box::new(planned)));
     group.planning.borrow_mut().pop();
     Ok(())
 }
