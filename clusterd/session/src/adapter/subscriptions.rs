@@ -137,7 +137,7 @@ impl SharedSubscriptions {
     }
 
     /// Long runs take turns, so that they leave half of the cores to the short ones. A turn ends
-    /// when the result is dropped, or after [`LONG_RUN_TURN`], so that no run keeps the others
+    /// when the result is dropped, or after `LONG_RUN_TURN`, so that no run keeps the others
     /// waiting.
     pub async fn long_run_turn(&self, host: &Host) -> OwnedTask<()> {
         let permit = Arc::clone(&self.long_runs).acquire_owned().await;
