@@ -153,10 +153,6 @@ async fn follow(
             // Later changes belong to the server's current timeline.
             position.timeline = found.timeline;
             if new.tables.is_empty() {
-                status.send_modify(|status| {
-                    status.enter(State::Streaming);
-                    status.applied = position.lsn;
-                });
                 let watch = Box::pin(watch::watch(&old, status, clock));
                 stream::stream(of(&old), connection, position, None, watch).await?;
             } else {

@@ -13,7 +13,7 @@ use super::RunContext;
 use super::received::{Ready, Received};
 use super::wire::Connection;
 use crate::error::quote_name;
-use crate::{Error, Lsn, Position, Target};
+use crate::{Error, Lsn, Position, State, Target};
 
 /// Interval of status updates. The server closes connections that are silent for
 /// `wal_sender_timeout`, a minute by default.
@@ -46,6 +46,12 @@ pub(super) async fn stream(
         position.lsn
     );
     connection.copy_both(&command).await?;
+    if end.is_none() {
+        surroundings.status.send_modify(|status| {
+            status.enter(State::Streaming);
+            status.applied = position.lsn;
+        });
+    }
     let mut stream = Stream {
         surroundings,
         connection,
