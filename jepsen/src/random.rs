@@ -386,8 +386,9 @@ async fn one_world(sides: &mut Sides, options: &Options, dice: &mut Dice) -> Res
             .chain(&queries)
             .filter(|query| !query.risky)
             .take(2 * options.watched);
+        let linear = watchers.linear_queries(&world.table_names());
         watchers
-            .watch(safe.map(|query| query.sql.clone()).collect())
+            .watch(safe.map(|query| query.sql.clone()).chain(linear).collect())
             .await?;
     }
     for change in 0..=options.changes {
@@ -402,13 +403,7 @@ async fn one_world(sides: &mut Sides, options: &Options, dice: &mut Dice) -> Res
             history.changes.push(text.clone());
             sides.tally.changes += 1;
             if let Some(watchers) = &mut sides.watchers {
-                let tables = Vec::from_iter(
-                    world
-                        .tables
-                        .iter()
-                        .chain([&world.large])
-                        .map(|table| table.name.as_str()),
-                );
+                let tables = world.table_names();
                 let checked = async {
                     watchers.check(&text).await?;
                     watchers.change_policy(&sides.subject, &tables).await

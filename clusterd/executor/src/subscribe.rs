@@ -12,6 +12,7 @@ pub mod live;
 mod query;
 mod resume;
 mod shared_plan;
+mod small_delta;
 mod stages;
 mod subscriber;
 

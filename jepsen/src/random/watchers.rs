@@ -15,8 +15,13 @@ use super::must;
 
 /// Values of `clusterd.execution`: deltas where possible, only refreshes, and only dataflows.
 const EXECUTIONS: [&str; 3] = ["auto", "interpreter", "dataflow"];
+/// Each method has to run at least once in so many comparisons.
+const COMPARISONS_PER_RUN_MAX: f64 = 200.0;
 /// The SQLSTATE with which a changed definition or policy may end a SUBSCRIBE.
 const DEFINITION_CHANGED: &str = "0A000";
+
+/// An expression over a setting, which becomes a parameter of a socket's plan.
+const OWN_VALUE: &str = "coalesce(current_setting('app.unset', true), '1')::int";
 
 pub struct Watchers {
     target: Target,
@@ -74,6 +79,21 @@ impl Watchers {
     /// subscribers.
     pub fn dice(&mut self) -> &mut Dice {
         &mut self.dice
+    }
+
+    /// Queries whose changes can be computed as deltas, which few random queries allow.
+    pub fn linear_queries(&mut self, tables: &[&str]) -> Vec<String> {
+        let mut queries = vec![];
+        for (place, table) in tables.iter().enumerate() {
+            let other = tables[(place + 1 + self.dice.index(tables.len() - 1)) % tables.len()];
+            let (column, rest) = (*self.dice.pick(&["k", "a"]), self.dice.range(0, 3));
+            queries.extend([
+                format!("select {column} from {table} where k % 3 <> {rest}"),
+                format!("select l.k, r.a from {table} l join {other} r on l.{column} = r.k"),
+                format!("select l.k, l.a, r.k from {table} l join {other} r on l.{column} % 3 = r.a % 3 where r.k % 2 = {OWN_VALUE}"),
+            ]);
+        }
+        queries
     }
 
     /// Ends the subscriptions, before their tables are dropped.
@@ -177,6 +197,7 @@ impl Watchers {
             format!("k % 3 <> {rest}"),
             format!("k in (select k from {first})"),
             format!("not exists (select from {first} m where m.k = {table}.k + {rest})"),
+            format!("k in (select k from {first} where k % 3 <> {OWN_VALUE})"),
             "true".to_owned(),
         ];
         let change = format!(
@@ -188,7 +209,7 @@ impl Watchers {
         self.check(&change).await
     }
 
-    /// Fails if a method has never run, because then a fallback has given the answers.
+    /// Fails if a method has hardly run, because then a fallback has given the answers.
     pub fn report(&self, server: &Server) -> Result<()> {
         let metrics = server.metrics()?;
         let [deltas, refreshes] = ["delta", "refresh"].map(|method| {
@@ -204,7 +225,8 @@ impl Watchers {
             self.comparisons
         );
         ensure!(
-            self.comparisons < 1000 || deltas > 0.0 && refreshes > 0.0,
+            self.comparisons < 1000
+                || deltas.min(refreshes) * COMPARISONS_PER_RUN_MAX >= self.comparisons as f64,
             "subscribers have not used each method"
         );
         Ok(())

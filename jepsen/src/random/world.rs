@@ -282,6 +282,14 @@ pub struct World {
 }
 
 impl World {
+    pub fn table_names(&self) -> Vec<&str> {
+        self.tables
+            .iter()
+            .chain([&self.large])
+            .map(|table| table.name.as_str())
+            .collect()
+    }
+
     pub fn new(dice: &mut Dice) -> World {
         let tables = (0..dice.range(2, 5))
             .map(|n| Table::new(format!("t{n}"), dice))

@@ -11,6 +11,7 @@ use batch_executor::{
 };
 use optimizer::optimize::QueryInputs;
 use plan::Mir;
+use plan::eval::{self, Collections};
 use plan::memory::Pool;
 use plan::scalar::EvalCtx;
 use repr::error::Result;
@@ -23,6 +24,8 @@ use std::time::Duration;
 /// See [`WorkLimit::Linear`].
 const LINEAR_BASE_ROWS: u64 = 1_000_000;
 const LINEAR_FACTOR: u64 = 20;
+/// [`QueryRunner::interpret`] runs on the thread of its task.
+const INTERPRETED_BYTES_MAX: usize = 1 << 20;
 
 /// Runs the queries of one connection, within its limits.
 pub(crate) struct QueryRunner {
@@ -97,6 +100,35 @@ impl QueryRunner {
             }
         }
         Err(out_of_work())
+    }
+
+    /// Computes a plan over a few given rows, without choosing how. It fails if an operator has more
+    /// than `rows_max` rows.
+    pub fn interpret(
+        &self,
+        mir: &Mir,
+        collections: &dyn Collections,
+        ctx: &EvalCtx,
+        rows_max: usize,
+    ) -> Result<Vec<(Row, Diff)>> {
+        let _running = self.cancel.running(self.timeout);
+        let limits = eval::Limits {
+            rows_max,
+            bytes_max: INTERPRETED_BYTES_MAX,
+            pool: Some(&self.memory),
+            check: &|| self.cancel.check(),
+        };
+        plan::interruptible(Arc::clone(&self.cancel) as _, || {
+            eval::eval(
+                mir,
+                &eval::Env {
+                    collections,
+                    ctx,
+                    limits,
+                    time: None,
+                },
+            )
+        })
     }
 
     fn evaluate(

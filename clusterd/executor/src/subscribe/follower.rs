@@ -14,6 +14,7 @@
 
 use super::definition::{Definition, Interval};
 use super::shared_plan::{SharedPlan, is_get};
+use super::small_delta::{self, DeltaInputs, SharedRows};
 use super::subscriber::Subscriber;
 use crate::prepare::block_in_place_if;
 use crate::query::recorded::{RecordedQuery, RecordedRows, WorkLimit};
@@ -91,6 +92,15 @@ pub(super) struct Follower {
     added_ranges: usize,
     /// A second, and the rows that refreshes have read in it.
     refreshed: (u64, u64),
+    /// Valid while all steps are this follower's own deltas of one input.
+    partners: Option<Box<PartnerRows>>,
+}
+
+/// The rows that the changes of an input are joined with. See [`small_delta`].
+struct PartnerRows {
+    input: usize,
+    /// `None` if they are too many, or have an error.
+    rows: Option<Vec<SharedRows>>,
 }
 
 impl Follower {
@@ -113,6 +123,7 @@ impl Follower {
             upper: as_of + 1,
             added_ranges: 0,
             refreshed: (0, 0),
+            partners: None,
         }
     }
 
@@ -258,6 +269,7 @@ impl Follower {
                 .as_ref()
                 .filter(|step| step.first == first && step.last < end)
             {
+                self.partners = None;
                 return Ok(Arc::clone(step));
             }
             let step = Arc::new(self.compute(first, end, timestamps).await?);
@@ -316,16 +328,21 @@ impl Follower {
 
     /// `None` if a refresh is needed.
     async fn delta(
-        &self,
-        input: usize,
+        &mut self,
+        place: usize,
         rows: Rows,
         time: Timestamp,
     ) -> Result<Option<RecordedRows>, Interruption> {
-        let input = &self.plan.inputs[input];
+        let plan = Arc::clone(&self.plan);
+        let input = &plan.inputs[place];
         let Some(others) = &input.delta else {
             return Ok(None);
         };
         self.subscriber.adapter().subscriptions.metrics.deltas.inc();
+        self.partners.take_if(|partners| partners.input != place);
+        if let Some(delta) = self.small_delta(place, &rows, time).await {
+            return Ok(Some(delta));
+        }
         let work = WorkLimit::Rows(REFRESH_ROWS_MAX + DELTA_ROWS_PER_CHANGE * rows.len() as u64);
         let (mut mir, mut rows) = (
             Arc::unwrap_or_clone(bind_mir(&self.plan.mir, &self.params)),
@@ -346,7 +363,87 @@ impl Follower {
         }
     }
 
+    /// `None` if the whole plan has to run, also to report an error.
+    async fn small_delta(
+        &mut self,
+        input: usize,
+        changes: &Rows,
+        time: Timestamp,
+    ) -> Option<RecordedRows> {
+        let plan = self.plan.inputs[input]
+            .small_delta
+            .as_ref()
+            .filter(|_| changes.len() <= small_delta::ROWS_MAX)?;
+        let mut reads = ReadSet::new();
+        let partners = match self.partners.take() {
+            Some(partners) => partners,
+            None => Box::new(PartnerRows {
+                input,
+                rows: Box::pin(self.read_partners(plan.partners(), time, &mut reads)).await,
+            }),
+        };
+        let Some(partner_rows) = &partners.rows else {
+            self.partners = Some(partners);
+            return None;
+        };
+        let inputs = DeltaInputs {
+            changes: Arc::new(changes.clone()),
+            partners: partner_rows,
+        };
+        // After an error the partners are dropped, because their ranges will not be watched.
+        let rows = self
+            .subscriber
+            .runner
+            .interpret(
+                &plan.bind(&self.params),
+                &inputs,
+                &self.plan.ctx,
+                small_delta::ROWS_MAX,
+            )
+            .ok()?;
+        self.partners = Some(partners);
+        Some(RecordedRows {
+            rows,
+            reads,
+            rows_read: 0,
+        })
+    }
+
+    async fn read_partners(
+        &self,
+        plans: &[Arc<Mir>],
+        time: Timestamp,
+        reads: &mut ReadSet,
+    ) -> Option<Vec<SharedRows>> {
+        let (mut partners, rows_max) = (
+            Vec::with_capacity(plans.len()),
+            small_delta::ROWS_MAX as u64,
+        );
+        for plan in plans {
+            let mut run = self
+                .run(
+                    &bind_mir(plan, &self.params),
+                    &self.plan.indexes,
+                    time,
+                    WorkLimit::Rows(rows_max),
+                    None,
+                )
+                .await
+                .ok()?;
+            if run.rows_read > rows_max || bytes_of(&run.rows) > small_delta::PARTNER_BYTES_MAX {
+                return None;
+            }
+            for (id, ranges) in run.reads {
+                reads.entry(id).or_default().extend(ranges);
+            }
+            run.rows.shrink_to_fit();
+            partners.push(Arc::new(run.rows));
+        }
+        Some(partners)
+    }
+
     async fn refresh(&mut self, first: Timestamp, last: Timestamp) -> Result<Step, Interruption> {
+        self.partners = None;
         let second = last / 1_000_000;
         let rows_read = if self.refreshed.0 == second {
             self.refreshed.1
@@ -512,13 +609,11 @@ impl Follower {
             })?;
         }
         rows.shrink_to_fit();
-        let (bytes, mut memory) = (
-            rows.iter()
-                .map(|(row, _)| size_of::<(Row, Diff)>() + row.heap_bytes())
-                .sum(),
-            None,
-        );
-        self.subscriber.runner.memory.hold(&mut memory, bytes)?;
+        let mut memory = None;
+        self.subscriber
+            .runner
+            .memory
+            .hold(&mut memory, bytes_of(&rows))?;
         Ok((rows, memory))
     }
 }
@@ -527,6 +622,12 @@ impl Drop for Follower {
     fn drop(&mut self) {
         self.subscriber.adapter().subscriptions.metrics.shared.dec();
     }
+}
+
+fn bytes_of(rows: &Rows) -> usize {
+    rows.iter()
+        .map(|(row, _)| size_of::<(Row, Diff)>() + row.heap_bytes())
+        .sum()
 }
 
 /// Followers with equal keys have equal rows at every time.

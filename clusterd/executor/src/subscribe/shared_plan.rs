@@ -2,6 +2,7 @@
 
 use super::definition::{Definition, Interval};
 use super::query::Query;
+use super::small_delta::SmallDelta;
 use crate::prepare::compile::ViewDefinitions;
 use catalog::{Catalog, Item};
 use optimizer::optimize::{
@@ -47,6 +48,7 @@ pub(super) struct Input {
     /// Set if the query over changes of this relation gives the changes of the result: the other
     /// relations, which such a run reads.
     pub delta: Option<QueryInputs>,
+    pub small_delta: Option<SmallDelta>,
     get: Mir,
     /// The table, or the object whose arrangement the stream reads.
     source: GlobalId,
@@ -268,9 +270,11 @@ impl Input {
                 .collect()
         };
         let get = Mir::clone(reads.first()?);
+        let delta = (allows_deltas && reads.len() == 1 && is_linear(mir, id)).then(others);
         Some(Input {
             id,
-            delta: (allows_deltas && reads.len() == 1 && is_linear(mir, id)).then(others),
+            small_delta: delta.as_ref().and_then(|_| SmallDelta::new(mir, id)),
+            delta,
             stream_key: digest(&(
                 version_of(definition.catalog.item(source)?),
                 cluster,

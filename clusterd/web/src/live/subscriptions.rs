@@ -398,6 +398,8 @@ impl Subscriptions {
                         Ok(()) => self.running.push((statement, query)),
                         Err(_) => self.interrupted.push(statement),
                     }
+                    // The socket's buffer never shrinks, so it should not hold a whole page.
+                    connection.flush().await?;
                     self.owes_progress = true;
                 }
                 Err(Interruption::Outdated) => self.interrupted.push(statement),
