@@ -101,7 +101,11 @@ export class Socket {
 
   async #token() {
     const { token } = this.#options;
-    return typeof token === "function" ? token() : token;
+    if (typeof token !== "function") return token;
+    // Without a token, a node that trusts its clients would log in its superuser.
+    const value: unknown = await token();
+    if (typeof value !== "string") throw new TypeError("the token function has returned no string");
+    return value;
   }
 
   #setDeadline(ms: number, message = "the server does not answer") {

@@ -1,4 +1,4 @@
-//! The one WebSocket of a page. It passes requests on, sends replies, and notices a client that is gone.
+//! A page's WebSocket for SQL. It passes requests on, sends replies, and notices a lost client.
 
 use crate::auth;
 use crate::client::Client;

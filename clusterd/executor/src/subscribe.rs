@@ -93,6 +93,10 @@ pub async fn subscribe(
         resume::check(attempt.adapter, token, identity).await?;
     }
     let interval @ Interval { as_of, up_to, .. } = interval(attempt, &plan, params, point)?;
+    let names_past = plan.may_name_past() && as_of < point.ts;
+    if names_past {
+        definition.check_readable_in_past()?;
+    }
     let fingerprint = identity.map(|identity| resume::fingerprint(&point.state, identity, as_of));
     if up_to == Some(as_of) {
         attempt.messages.notice(Notice::plain(format!(
@@ -138,7 +142,15 @@ pub async fn subscribe(
         interval,
         named: definition.named.clone(),
     };
-    let beginning = begin(attempt, &config, &definition, shared.map(Arc::new), point).await?;
+    let beginning = begin(
+        attempt,
+        &config,
+        &definition,
+        shared.map(Arc::new),
+        names_past,
+        point,
+    )
+    .await?;
     Ok(Subscription::new(
         attempt.adapter,
         &plan,
@@ -264,6 +276,7 @@ async fn begin(
     config: &DriverConfig,
     definition: &Definition,
     shared: Option<Arc<SharedPlan>>,
+    names_past: bool,
     point: &ReadPoint,
 ) -> Result<Beginning, Failure> {
     let (catalog, latest, mut interval) = (
@@ -329,7 +342,10 @@ async fn begin(
         definition.stage_of(planned, interval)
     };
     drop(latest);
-    let permit = config.admit_dataflow(shared.as_ref(), point.ts).await?;
+    // A trial now says nothing about the cost at a time of the client's choice.
+    let permit = config
+        .admit_dataflow(shared.as_ref().filter(|_| !names_past), point.ts)
+        .await?;
     Ok(Beginning::Dataflow {
         bridge: Box::new(Bridge {
             changes: config.changes(stage).await?,

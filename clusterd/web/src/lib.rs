@@ -351,8 +351,8 @@ fn session_start<B>(request: &Request<B>) -> SessionStart {
 
 /// Role and password of `Authorization: Basic`, or the token of `Authorization: Bearer`.
 fn credentials(headers: &HeaderMap) -> Option<SessionStart> {
-    let text = headers.get(AUTHORIZATION)?.to_str().ok()?;
-    let (scheme, encoded) = text.split_once(' ').unwrap_or((text, ""));
+    let text = String::from_utf8_lossy(headers.get(AUTHORIZATION)?.as_bytes());
+    let (scheme, encoded) = text.split_once(char::is_whitespace).unwrap_or((&text, ""));
     if scheme.eq_ignore_ascii_case("bearer") {
         // A malformed token must not pass for none, which the node may trust.
         let malformed = Bearer::Jwt(Password(String::new()));

@@ -195,3 +195,12 @@ pub enum DeclareSource {
     Select(Box<SelectPlan>),
     Subscribe(Box<SubscribePlan>),
 }
+
+impl SubscribePlan {
+    /// Whether the client chooses a time that may lie before the statement. A token with a
+    /// fingerprint does not count: it proves that the role has subscribed by its time.
+    pub fn may_name_past(&self) -> bool {
+        self.resume.is_some_and(|token| token.fingerprint.is_none())
+            || self.as_of.as_ref().is_some_and(|as_of| !as_of.at_least)
+    }
+}

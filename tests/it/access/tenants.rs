@@ -237,7 +237,15 @@ fn subscribe_keeps_to_the_limits_of_the_session() {
         )
         .await;
         let session = log_in(&node).await;
+        all(&sql, &["alter table big set (retain history for '1h')"]).await;
+        let time: u64 = column(&sql, "select mz_now()")
+            .await
+            .parse()
+            .expect("a time");
+        all(&sql, &["insert into big values (0)"]).await;
+        let past = format!("subscribe big as of {time} up to {}", time + 1);
         for (statement, expected) in [
+            (past.as_str(), "53400"),
             ("subscribe (select 1)", "00000"),
             ("subscribe (select n from big where mz_now() > n)", "53400"),
             (
@@ -267,6 +275,10 @@ fn an_access_that_expires_ends_for_a_subscriber() {
         let mut page =
             subscribed(node.server.http_addr(), auth, &["table titles"], json!([])).await;
         assert_eq!(page.rows(0).line(), "20");
+        let earlier = format!(
+            "subscribe cards as of {}",
+            column(&sql, "select mz_now()").await
+        );
         all(
             &sql,
             &["update shares set until = now() + interval '100 ms'"],
@@ -275,6 +287,12 @@ fn an_access_that_expires_ends_for_a_subscriber() {
         while !page.rows(0).line().is_empty() {
             page.progress().await.expect("progress");
         }
+        all(
+            &sql,
+            &["alter policy member on cards using (now() < '2020-01-01')"],
+        )
+        .await;
+        assert_eq!(log_in(&node).await.state(&earlier).await, "22023");
     });
 }
 
@@ -299,6 +317,39 @@ fn a_replacement_publishes_protected_rows_only_if_it_says_so() {
         all(
             &sql,
             &["create materialized view open as select team from members"],
+        )
+        .await;
+        all(
+            &sql,
+            &[
+                "create view below as select team from members",
+                "create materialized view above as select team from below",
+            ],
+        )
+        .await;
+        let function =
+            "create or replace function teams() returns setof int language sql stable as";
+        all(&sql, &[&format!("{function} 'select team from members'"), "create materialized view called as select * from teams()",
+ "create materialized view summary with (row_security = false) as select max(team) as team from cards",
+ "create materialized view shown with (row_security = false) as table summary"]).await;
+        assert_eq!(
+            sql.state(&format!("{function} 'select team from cards'"))
+                .await,
+            "42501"
+        );
+        assert_eq!(
+            sql.state("create or replace materialized view shown as select team from cards")
+                .await,
+            "42501"
+        );
+        let replace = "create or replace view below as select team from cards";
+        assert_eq!(sql.state(replace).await, "42501");
+        all(
+            &sql,
+            &[
+                "alter materialized view above enable row level security",
+                replace,
+            ],
         )
         .await;
         for (options, expected) in [("", "42501"), ("with (row_security = false)", "00000")] {

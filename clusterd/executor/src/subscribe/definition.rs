@@ -7,10 +7,11 @@ use controller::desired::name_imports;
 use optimizer::optimize::{CatalogOracle, ExportSpec, bind_dataflow_settings};
 use optimizer::transform::inline_views::{KeepViews, inline_views};
 use plan::Mir;
+use planner::mir::time::reads_time;
 use planner::plans::SubscribePlan;
 use repr::error::Result;
 use repr::format::FormatCtx;
-use repr::{ClusterId, ColumnType, GlobalId, Timestamp};
+use repr::{ClusterId, ColumnType, GlobalId, SqlError, SqlState, Timestamp};
 use session::adapter::Adapter;
 use session::statement::subscription::dependencies::{SubscriptionDependencies, is_plain};
 use session::statement::subscription::switch::Stage;
@@ -85,6 +86,20 @@ impl Definition {
             cluster,
             format: values.view.eval.format,
         })
+    }
+
+    /// Below a barrier `now()` is the logical time, so AS OF would renew an access that has expired.
+    pub fn check_readable_in_past(&self) -> Result<()> {
+        let mut may_expire = false;
+        self.query.visit(&mut |node| {
+            may_expire |= matches!(node, Mir::Barrier { .. }) && reads_time(node)
+        });
+        if may_expire {
+            let message = "cannot subscribe from an earlier time under a policy or a security barrier that reads the time";
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+                .with_detail("The role may have lost access to rows since then."));
+        }
+        Ok(())
     }
 
     /// Plans a dataflow that reads none of the `skipped` arrangements.

@@ -136,7 +136,7 @@ impl SharedSubscriptions {
         })
     }
 
-    /// Long runs take turns, so that they leave half of the cores to the short ones. A turn ends
+    /// Long runs start in turns, so that a burst of them leaves cores to short ones. A turn ends
     /// when the result is dropped, or after `LONG_RUN_TURN`, so that no run keeps the others
     /// waiting.
     pub async fn long_run_turn(&self, host: &Host) -> OwnedTask<()> {

@@ -1,6 +1,6 @@
 //! CREATE VIEW and CREATE MATERIALIZED VIEW.
 
-use super::policy::options::view_security;
+use super::policy::options::{check_readers_protected, view_security};
 use super::temporary::TemporaryPlan;
 use crate::lower::lower;
 use crate::mir::level::not_yet;
@@ -175,6 +175,9 @@ pub(crate) fn create_view(
         }
         after.items.put(Arc::new(item.clone()));
         scx.session.guard()?.check_new_plans(&after, &readers)?;
+        if !create.materialized {
+            check_readers_protected(scx.session.catalog, &after)?;
+        }
     }
     Ok(if create.materialized {
         let planned = CreateDataflowPlan {

@@ -6,9 +6,7 @@
 
 use super::needs::Need;
 use super::{Authorizer, Needs, name_of};
-use crate::plans::{
-    CopyToSource, DdlPlan, DeclareSource, Plan, QueryPlan, SelectPlan, SubscribePlan, WritePlan,
-};
+use crate::plans::{CopyToSource, DdlPlan, DeclareSource, Plan, QueryPlan, SelectPlan, WritePlan};
 use crate::query::row_security::{infinite_recursion, mentions_of_condition};
 use crate::session::SessionView;
 use catalog::functions::UserFunction;
@@ -148,7 +146,6 @@ impl PolicySearch<'_> {
                 .filter(|item| matches!(item.kind, ItemKind::View(_)));
             conditions.push(AppliedCondition {
                 views: views.map(|view| (view.id, view.version)).collect(),
-
                 is_permissive: policy.is_permissive,
                 sql: sql.to_owned(),
                 functions: functions.cloned().collect(),
@@ -282,27 +279,17 @@ fn makes_dataflow(plan: &DdlPlan) -> bool {
 fn reads_past(plan: &Plan) -> bool {
     let of_select =
         |select: &SelectPlan| select.as_of.as_ref().is_some_and(|as_of| !as_of.at_least);
-    // A token with a fingerprint proves that the role has subscribed by its time.
-    let of_subscribe = |subscribe: &SubscribePlan| {
-        subscribe
-            .resume
-            .is_some_and(|token| token.fingerprint.is_none())
-            || subscribe
-                .as_of
-                .as_ref()
-                .is_some_and(|as_of| !as_of.at_least)
-    };
     match plan {
         Plan::Query(QueryPlan::Select(select)) => of_select(select),
-        Plan::Query(QueryPlan::Subscribe(subscribe)) => of_subscribe(subscribe),
+        Plan::Query(QueryPlan::Subscribe(subscribe)) => subscribe.may_name_past(),
         Plan::Query(QueryPlan::CopyTo(copy)) => match &copy.source {
             CopyToSource::Select(select) => of_select(select),
-            CopyToSource::Subscribe(subscribe) => of_subscribe(subscribe),
+            CopyToSource::Subscribe(subscribe) => subscribe.may_name_past(),
             CopyToSource::Statement(plan) => reads_past(plan),
         },
         Plan::Query(QueryPlan::Declare(declare)) => match &declare.source {
             DeclareSource::Select(select) => of_select(select),
-            DeclareSource::Subscribe(subscribe) => of_subscribe(subscribe),
+            DeclareSource::Subscribe(subscribe) => subscribe.may_name_past(),
         },
         Plan::Query(QueryPlan::Explain(explain)) => reads_past(&explain.target),
         Plan::Write(WritePlan::With(with)) => {

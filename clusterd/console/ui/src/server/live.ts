@@ -11,6 +11,8 @@ const TOO_LARGE = {
   message: `The result has more than ${count(RESULT_LIMIT.rows)} rows or 16 MB, which is too much to watch here.`,
   hint: "Watch a query with WHERE, GROUP BY or LIMIT.",
 };
+/** A socket refuses such a query, while SUBSCRIBE gives it a dataflow. */
+const TOO_COSTLY = "54000";
 const RETRY_MS = 3000;
 /** Errors of a node rather than of the statement, after which it is tried again. */
 const TRANSIENT = [UNAVAILABLE, "57P01"];
@@ -45,12 +47,18 @@ export function follow(sql: string, listener: Listener): () => void {
 function followQuery(sql: string, listener: Listener): () => void {
   const database = connection.status.value.hello?.database;
   const client = connect({ url: "/console/live", database, resultLimit: RESULT_LIMIT });
+  let stop = () => client.close();
   client.subscribe(sql).listen((result) => {
+    if (result.error?.code === TOO_COSTLY && !(result.error instanceof ResultTooLargeError)) {
+      stop();
+      stop = followStatement(sql, listener);
+      return;
+    }
     const error = result.error instanceof ResultTooLargeError ? TOO_LARGE : result.error;
     if (result.status === "live") listener({ phase: "live", rows: result });
     else listener(result.status === "stale" ? { phase: "reconnecting" } : { phase: "stopped", error });
   });
-  return () => client.close();
+  return () => stop();
 }
 
 function followStatement(sql: string, listener: Listener): () => void {

@@ -9,6 +9,7 @@ use super::{Affected, FunctionPlan, with_function};
 use crate::names::item_desc;
 use crate::session::SessionView;
 use crate::signature::described;
+use crate::statement::ddl::policy::options::check_readers_protected;
 use crate::statement::ddl::rules::is_immutable;
 use crate::statement::ddl::temporary::are_temporary;
 use crate::statement::ddl::view::{check_materializable, maintained_readers, reaches};
@@ -123,6 +124,7 @@ pub(super) fn replace(
                 .map_err(|error| because_of(before, Caller::View(view.id), error))?;
         }
     }
+    check_readers_protected(before, &after)?;
     plan.updates = updates.into_values().collect();
     Ok(plan)
 }

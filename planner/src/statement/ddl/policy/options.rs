@@ -6,7 +6,7 @@ use crate::statement::ddl::view::reaches;
 use crate::statement::rights::name_of;
 use catalog::security::RelationSecurity;
 use catalog::{Catalog, Item, ItemKind, Subject};
-use repr::{Notice, SqlError, SqlState};
+use repr::{GlobalId, Notice, SqlError, SqlState};
 use std::collections::BTreeSet;
 use syntax::ast::{AlterAction, WithOption};
 
@@ -48,26 +48,18 @@ pub(crate) fn view_security(
     let mut new = RelationSecurity::default();
     let is_replaced = item.plan().is_some() && catalog.item(item.id).is_some();
     if item.plan().is_some() {
-        let protected_inputs = |view: &Item| {
-            let inputs = catalog
-                .with_inputs(view.depends_on.clone())
-                .into_iter()
-                .map(|input| input.id);
-            BTreeSet::from_iter(inputs.filter(|id| catalog.security_of(*id).is_enabled))
-        };
-        let before = catalog.item(item.id).map(|old| protected_inputs(old));
+        let before = catalog
+            .item(item.id)
+            .map(|old| protected_inputs(catalog, old));
         new = catalog.security_of(item.id).clone();
-        new.is_enabled |= !protected_inputs(item).is_subset(&before.unwrap_or_default());
+        new.is_enabled |= !protected_inputs(catalog, item).is_subset(&before.unwrap_or_default());
     }
     set_options(&mut new, item, options, false)?;
     match if_changed(catalog, item, new)? {
         Some(_) if is_replaced && options.iter().all(|option| option.name != "row_security") => {
-            let message = format!("\"{}\" would show rows that policies protect", item.name);
-            Err(
-                SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).with_hint(
-                    "Enable its row-level security first, or say WITH (row_security = false).",
-                ),
-            )
+            Err(would_show(item).with_hint(
+                "Enable its row-level security first, or say WITH (row_security = false).",
+            ))
         }
         Some(_) if is_replaced => Err(SqlError::unsupported(
             "changing row_security with OR REPLACE",
@@ -75,6 +67,41 @@ pub(crate) fn view_security(
         )),
         changed => Ok(changed),
     }
+}
+
+/// Refuses to replace a plain view or a function if an unprotected materialized view would then
+/// begin to read protected rows.
+pub(crate) fn check_readers_protected(before: &Catalog, after: &Catalog) -> Result<(), SqlError> {
+    let exposed = before.items.maintained().find(|reader| {
+        matches!(reader.kind, ItemKind::MaterializedView(_))
+            && !before.security_of(reader.id).is_enabled
+            && after.item(reader.id).is_some_and(|new| {
+                !protected_inputs(after, new).is_subset(&protected_inputs(before, reader))
+            })
+    });
+    exposed.map_or(Ok(()), |reader| {
+        Err(would_show(reader).with_hint("Enable its row-level security first."))
+    })
+}
+
+/// The protected relations below a view. Those that it reads without another materialized view
+/// in between are also listed with `true`, since such a view may have published only a summary.
+fn protected_inputs(catalog: &Catalog, view: &Item) -> BTreeSet<(GlobalId, bool)> {
+    let (mut found, mut waiting) = (BTreeSet::new(), vec![(view, true), (view, false)]);
+    while let Some((reader, is_direct)) = waiting.pop() {
+        for input in reader.depends_on.iter().filter_map(|id| catalog.item(*id)) {
+            if found.insert((input.id, is_direct)) && !(is_direct && input.plan().is_some()) {
+                waiting.push((input, is_direct));
+            }
+        }
+    }
+    found.retain(|(id, _)| catalog.security_of(*id).is_enabled);
+    found
+}
+
+fn would_show(view: &Item) -> SqlError {
+    let message = format!("\"{}\" would show rows that policies protect", view.name);
+    SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
 }
 
 fn if_changed(
