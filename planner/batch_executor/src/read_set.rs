@@ -38,7 +38,7 @@ pub type ReadSet = BTreeMap<GlobalId, Vec<KeyRange>>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyRange {
     /// Only the parts for which an end of the span has a value.
-    key: Box<[ScalarExpr]>,
+    key: Arc<[ScalarExpr]>,
     span: Span,
 }
 
@@ -53,6 +53,13 @@ impl KeyRange {
         KeyRange {
             key: key[..parts].into(),
             span,
+        }
+    }
+
+    /// Drops its own copy of the key, if that equals this one.
+    pub fn share_key(&mut self, key: &Arc<[ScalarExpr]>) {
+        if self.key == *key {
+            self.key = Arc::clone(key);
         }
     }
 

@@ -80,7 +80,7 @@ impl Log {
 }
 
 struct Route {
-    parts: Vec<ScalarExpr>,
+    parts: Arc<[ScalarExpr]>,
     /// By hash, watcher, and position among the watcher's ranges.
     ranges: BTreeMap<(u64, u64, usize), Arc<Watcher>>,
     /// The hashes and numbers of the retained changes.
@@ -207,10 +207,13 @@ impl Router {
     /// Watches ranges for the changes from a time on, including those that have arrived already.
     pub fn add(
         &mut self,
-        ranges: Arc<[KeyRange]>,
+        mut ranges: Arc<[KeyRange]>,
         from: Timestamp,
         wake: Arc<Notify>,
     ) -> Arc<Watcher> {
+        for range in Arc::get_mut(&mut ranges).into_iter().flatten() {
+            range.share_key(&self.route_for(range.equal_parts()).parts);
+        }
         self.next_id += 1;
         let watcher = Arc::new(Watcher {
             id: self.next_id,
@@ -306,7 +309,7 @@ impl Router {
     }
 
     fn position(&self, parts: &[ScalarExpr]) -> Option<usize> {
-        self.routes.iter().position(|route| route.parts == parts)
+        self.routes.iter().position(|route| *route.parts == *parts)
     }
 
     fn route_for(&mut self, parts: &[ScalarExpr]) -> &mut Route {
@@ -317,7 +320,7 @@ impl Router {
             return self.route_for(&[]);
         }
         let mut route = Route {
-            parts: parts.to_vec(),
+            parts: parts.into(),
             ranges: BTreeMap::new(),
             updates: BTreeSet::new(),
         };
