@@ -20,6 +20,8 @@ pub struct Failure {
 pub enum FailureKind {
     /// Retry after a pause.
     Transient,
+    /// The same, but the pause is at least this long.
+    RetryAfter(std::time::Duration),
     /// The same: the database has no room for more rows.
     Full,
     /// Stop: another runner has taken over.
@@ -99,7 +101,7 @@ impl From<Failure> for SqlError {
         let sqlstate = match kind {
             FailureKind::TooLarge => SqlState::PROGRAM_LIMIT_EXCEEDED,
             FailureKind::Unsupported => SqlState::FEATURE_NOT_SUPPORTED,
-            FailureKind::Transient | FailureKind::Full => {
+            FailureKind::Transient | FailureKind::RetryAfter(_) | FailureKind::Full => {
                 SqlState::SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION
             }
             FailureKind::Final | FailureKind::Deposed | FailureKind::Tables(_) => {

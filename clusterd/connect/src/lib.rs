@@ -1,4 +1,4 @@
-//! Sources: tables that follow those of another database.
+//! Sources, whose tables follow those of another database, and [sinks](sink), which send changes.
 //!
 //! What this is: the client of an upstream PostgreSQL server that copies the tables of a
 //! publication and then applies every committed transaction to the copies, exactly once. What this
@@ -55,7 +55,9 @@ mod lag;
 #[cfg(feature = "model")]
 pub mod model;
 pub mod postgres;
+pub mod recency;
 mod runner;
+pub mod sink;
 mod status;
 mod target;
 pub mod tls;
@@ -66,7 +68,7 @@ pub use failure::{Failure, FailureKind};
 pub use hidden::is_hidden;
 pub use lag::Lag;
 pub use postgres::{Lsn, Position};
-pub use runner::{Connector, Ended, FollowOutcome, Run, run};
+pub use runner::{Backoff, Connector, Ended, FollowOutcome, Run, run};
 pub use status::{State, Status, StatusSender};
 pub use target::{Claim, TableChanges, TableId, Target, TargetError};
 pub use tls::{Tls, TlsMode};

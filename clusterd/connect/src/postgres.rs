@@ -1,12 +1,14 @@
-//! PostgreSQL, 15 or later, as an upstream server.
+//! PostgreSQL, 15 or later, as an upstream server and as the target of a sink.
 
 mod copy;
 mod inspect;
 pub(crate) mod pgoutput;
 mod position;
 mod received;
+mod recency;
 mod revision;
 mod rows;
+mod sink;
 mod size;
 mod slot;
 mod source;
@@ -23,10 +25,12 @@ use host::{BoxFuture, Clock};
 pub use inspect::{Found, FoundColumn, FoundPartition, FoundTable, inspect};
 pub use position::{InvalidPosition, Lsn, Position};
 pub use revision::Revision;
+pub use sink::{FollowedPublication, Sink, SinkColumn, SinkTable};
 pub use slot::drop_slot;
 pub use source::{Column, Limits, Source, Table};
 pub use upstream::Upstream;
 
+use crate::recency::beside;
 use crate::{
     Claim, Connector, Error, Failure, FailureKind, FollowOutcome, Run, State, StatusSender, Target,
     TargetError,
@@ -153,7 +157,10 @@ async fn follow(
             // Later changes belong to the server's current timeline.
             position.timeline = found.timeline;
             if new.tables.is_empty() {
-                let watch = Box::pin(watch::watch(&old, status, clock));
+                let watch = Box::pin(beside(
+                    watch::watch(&old, status, clock),
+                    recency::serve(&source.upstream, status, clock),
+                ));
                 stream::stream(of(&old), connection, position, None, watch).await?;
             } else {
                 later_copy(of(&old), of(&new), connection, &found, position).await?;

@@ -88,11 +88,11 @@ pub async fn run(
 
 /// Works until there is nothing to do, or until a final error.
 async fn work(connector: &dyn Connector, run: Run<'_>) -> Result<(), Failure> {
-    let mut pause = PAUSE_MIN;
+    let mut backoff = Backoff::default();
     let mut claim = loop {
         match run.target.claim().await {
             Ok(claim) => break claim,
-            Err(error) => interrupted(run, error.into(), &mut pause).await?,
+            Err(error) => backoff.wait(run, error.into()).await?,
         }
     };
     loop {
@@ -105,18 +105,18 @@ async fn work(connector: &dyn Connector, run: Run<'_>) -> Result<(), Failure> {
         };
         run.target.unstage().await;
         if claim.position != before {
-            pause = PAUSE_MIN;
+            backoff = Backoff::default();
         }
         match &failure.kind {
             FailureKind::Tables(tables) if !tables.is_empty() => {
                 // Retry until the failure is recorded: its cause may not be detected again.
                 while let Err(error) = run.target.give_up(tables, &failure).await {
-                    interrupted(run, error.into(), &mut pause).await?;
+                    backoff.wait(run, error.into()).await?;
                 }
                 claim.copied.retain(|id| !tables.contains(id));
                 claim.failed.extend(tables);
             }
-            _ => interrupted(run, failure, &mut pause).await?,
+            _ => backoff.wait(run, failure).await?,
         }
     }
 }
@@ -126,21 +126,35 @@ fn all_tables_failed() -> Failure {
         .with_hint("mz_internal.mz_source_statuses has the error of each table.")
 }
 
-/// Waits before the next attempt. Returns the failure if there is none.
-async fn interrupted(run: Run<'_>, failure: Failure, pause: &mut Duration) -> Result<(), Failure> {
-    let state = match failure.kind {
-        FailureKind::Transient => State::Stalled,
-        FailureKind::Full => State::Paused,
-        FailureKind::Deposed
-        | FailureKind::Final
-        | FailureKind::Unsupported
-        | FailureKind::TooLarge
-        | FailureKind::Tables(_) => return Err(failure),
-    };
-    show(run, state, &failure);
-    run.clock.sleep(*pause).await;
-    *pause = (*pause * 2).min(PAUSE_MAX);
-    Ok(())
+/// The pauses between attempts that fail.
+pub struct Backoff {
+    pause: Duration,
+}
+
+impl Default for Backoff {
+    fn default() -> Self {
+        Backoff { pause: PAUSE_MIN }
+    }
+}
+
+impl Backoff {
+    /// Shows a failure and waits before the next attempt. Returns the failure if there is none.
+    pub async fn wait(&mut self, run: Run<'_>, failure: Failure) -> Result<(), Failure> {
+        let (state, pause) = match failure.kind {
+            FailureKind::Transient => (State::Stalled, self.pause),
+            FailureKind::RetryAfter(pause) => (State::Stalled, pause.max(self.pause)),
+            FailureKind::Full => (State::Paused, self.pause),
+            FailureKind::Deposed
+            | FailureKind::Final
+            | FailureKind::Unsupported
+            | FailureKind::TooLarge
+            | FailureKind::Tables(_) => return Err(failure),
+        };
+        show(run, state, &failure);
+        run.clock.sleep(pause).await;
+        self.pause = (self.pause * 2).min(PAUSE_MAX);
+        Ok(())
+    }
 }
 
 fn show(run: Run<'_>, state: State, failure: &Failure) {

@@ -57,6 +57,7 @@ pub struct Status {
     pub behind_since_us: Option<u64>,
     /// When the upstream server last said where its log ends.
     pub measured_us: Option<u64>,
+    pub recency: crate::recency::RecencyRequests,
 }
 
 impl Status {

@@ -4,9 +4,10 @@ use super::{Options, UpstreamContext};
 use catalog::Sink;
 use catalog::source::{KafkaSource, TableOrigin};
 use connect::TlsMode;
-use kafka::{Brokers, Registry, Sasl, SinkInput, Source, Table};
+use connect::sink::SinkInput;
+use kafka::{Brokers, Registry, Sasl, Source, Table};
+use repr::GlobalId;
 use repr::error::Result;
-use repr::{GlobalId, SqlError, SqlState};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -88,8 +89,7 @@ pub fn progress_topic(options: Options<'_>, sink: &Sink) -> Result<String> {
     Ok(shared.unwrap_or_else(|| format!("{}-progress", sink.topic.name)))
 }
 
-/// The id contains that of the environment, so that a restored one does not fence the original.
-pub fn sink(
+pub(super) fn sink(
     outside: UpstreamContext<'_>,
     id: GlobalId,
     sink: &Sink,
@@ -100,7 +100,7 @@ pub fn sink(
         brokers: brokers(options)?,
         topic: sink.topic.name.clone(),
         progress_topic: progress_topic(options, sink)?,
-        id: format!("clusterd-{:032x}-{}", outside.state.environment(), id.0),
+        id: super::sink_id(outside.state, id),
         partitions: sink.topic.partitions,
         replication_factor: sink.topic.replication_factor,
         compression: sink.topic.compression.clone(),
@@ -109,14 +109,4 @@ pub fn sink(
         registry: any_registry(outside, sink.registry)?,
         feed,
     })
-}
-
-/// A format that does not fit its schema or its envelope.
-pub fn unfit(error: &formats::Error) -> SqlError {
-    let sqlstate = if error.is_unsupported() {
-        SqlState::FEATURE_NOT_SUPPORTED
-    } else {
-        SqlState::INVALID_PARAMETER_VALUE
-    };
-    SqlError::new(sqlstate, error.to_string()).with_optional_hint(error.hint())
 }

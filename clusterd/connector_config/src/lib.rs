@@ -11,6 +11,7 @@
 
 pub mod aws;
 pub mod generator;
+pub mod http;
 #[cfg(feature = "kafka")]
 pub mod kafka;
 #[cfg(feature = "mysql")]
@@ -19,8 +20,10 @@ pub mod postgres;
 pub mod runner;
 
 use catalog::external::{Connection, ConnectionValue, External, System};
+use catalog::sink::SinkKind;
 use catalog::source::{TableOrigin, UpstreamTable};
 use catalog::{Catalog, Item, Origin};
+use connect::sink::SinkInput;
 use connect::{AddressFilter, Connector, Failure, Tls, TlsMode};
 use host::Clock;
 use node::membership::keys::KeyManager;
@@ -154,6 +157,7 @@ impl<'a> Options<'a> {
                     .map_err(to_sql_error)
             }
             System::Aws => aws::try_login(self).await,
+            System::Http => Ok(http::receiver(self)?.try_connect(&**clock).await?),
             #[cfg(feature = "mysql")]
             System::MySql => ::mysql::try_login(&mysql::server(self)?, clock)
                 .await
@@ -260,6 +264,42 @@ pub fn source(
             Err(SqlError::internal("a source without tables has no runner"))
         }
     }
+}
+
+/// The work of a sink.
+pub fn sink(
+    outside: UpstreamContext<'_>,
+    item: &Item,
+    feed: Arc<dyn SinkInput>,
+) -> Result<Arc<dyn Connector>> {
+    let sink = item.sink().ok_or_else(SqlError::conflict)?;
+    match sink.kind() {
+        SinkKind::Postgres(table) => Ok(Arc::new(connect::postgres::Sink::new(
+            postgres::sink_table(outside, item.id, sink, table)?,
+            feed,
+        ))),
+        SinkKind::Http => Ok(Arc::new(http::sink(outside, item, sink, feed)?)),
+        #[cfg(feature = "kafka")]
+        SinkKind::Kafka => Ok(Arc::new(kafka::sink(outside, item.id, sink, feed)?)),
+        #[cfg(not(feature = "kafka"))]
+        SinkKind::Kafka => Err(not_built("Kafka")),
+    }
+}
+
+/// The name of a sink in other systems. It contains the id of the environment, so that a restored
+/// one does not fence the original.
+pub fn sink_id(state: &State, sink: GlobalId) -> String {
+    format!("clusterd-{:032x}-{}", state.environment(), sink.0)
+}
+
+/// A format that does not fit its schema or its envelope.
+pub fn unfit(error: &formats::Error) -> SqlError {
+    let sqlstate = if error.is_unsupported() {
+        SqlState::FEATURE_NOT_SUPPORTED
+    } else {
+        SqlState::INVALID_PARAMETER_VALUE
+    };
+    SqlError::new(sqlstate, error.to_string()).with_optional_hint(error.hint())
 }
 
 /// The tables that a source writes.

@@ -1,11 +1,14 @@
-//! Sources that follow PostgreSQL.
+//! Sources that follow PostgreSQL, and sinks that write to it.
 
 use super::{Options, UpstreamContext, key_of};
+use catalog::sink::{MirrorTable, SinkKind};
 use catalog::source::{
     PostgresColumn, PostgresRevision, PostgresSource, PostgresTable, TableOrigin,
 };
-use catalog::{Catalog, Item, Origin};
-use connect::postgres::{Column, Limits, Revision, Source, Table, Upstream};
+use catalog::{Catalog, Item, Origin, Sink};
+use connect::postgres::{
+    Column, FollowedPublication, Limits, Revision, SinkColumn, SinkTable, Source, Table, Upstream,
+};
 use repr::error::Result;
 use repr::{GlobalId, Level, SqlError};
 use state::State;
@@ -129,4 +132,65 @@ pub fn stored(table: &Table, level: Level) -> TableOrigin {
         }
         Some(_) | None => TableOrigin::Postgres(upstream),
     }
+}
+
+pub fn sink_table(
+    outside: UpstreamContext<'_>,
+    id: GlobalId,
+    sink: &Sink,
+    table: &MirrorTable,
+) -> Result<SinkTable> {
+    let target = upstream(Options::by_id(outside, sink.connection)?)?;
+    let publications = outside
+        .state
+        .catalog()
+        .items
+        .sources()
+        .filter_map(|source| {
+            Some(FollowedPublication {
+                name: origin(source).ok()?.publication.clone(),
+                source: source.name.clone(),
+                has_same_address: server(outside, source)
+                    .is_ok_and(|server| server.is_same_database(&target)),
+                slot: slot(outside.state, source)?,
+            })
+        });
+    let columns = sink.sent.iter().map(|column| SinkColumn {
+        name: column.name.clone(),
+        ty: column.ty.clone(),
+        nullable: column.nullable,
+    });
+    Ok(SinkTable {
+        publications: publications.collect(),
+        server: target,
+        schema: table.schema.clone(),
+        name: table.name.clone(),
+        columns: columns.collect(),
+        key: sink.encoding.key.clone(),
+        replaces_rows: table.replaces_rows,
+        sink: super::sink_id(outside.state, id),
+        relation: sink.from,
+    })
+}
+
+/// The sinks that write to the database at this address, with their tables.
+pub fn sinks_into<'a>(
+    outside: UpstreamContext<'a>,
+    server: &Upstream,
+) -> impl Iterator<Item = (&'a Item, &'a MirrorTable)> {
+    outside
+        .state
+        .catalog()
+        .items
+        .sources()
+        .filter_map(move |item| {
+            let sink = item.sink()?;
+            let SinkKind::Postgres(table) = sink.kind() else {
+                return None;
+            };
+            let target = Options::by_id(outside, sink.connection)
+                .and_then(upstream)
+                .ok()?;
+            target.is_same_database(server).then_some((&**item, table))
+        })
 }

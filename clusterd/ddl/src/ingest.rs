@@ -9,6 +9,7 @@ mod mysql;
 pub(crate) mod postgres;
 
 use catalog::external::External;
+use catalog::sink::SinkKind;
 use catalog::source::{Generator, TableOrigin};
 use catalog::{Catalog, Column, Item, Origin};
 use connector_config::{self, Options, to_sql_error};
@@ -115,15 +116,28 @@ pub(crate) async fn create_sink(
     item: &Item,
     point: &ReadPoint,
 ) -> Result<Output> {
-    #[cfg(feature = "kafka")]
-    let checked = await_upstream(
-        attempt.cancel,
-        kafka::check_sink(attempt.adapter.upstream_context(&point.state), item),
-    )
-    .await;
-    #[cfg(not(feature = "kafka"))]
-    let checked: Result<()> = Err(connector_config::not_built("Kafka"));
-    checked?;
+    let (outside, sink) = (
+        attempt.adapter.upstream_context(attempt.txn.view(point).0),
+        item.sink().ok_or_else(SqlError::conflict)?,
+    );
+    match sink.kind() {
+        SinkKind::Postgres(table) => {
+            let table = connector_config::postgres::sink_table(outside, item.id, sink, table)?;
+            await_upstream(
+                attempt.cancel,
+                postgres::check_sink(outside, &table, &attempt.adapter.host.clock),
+            )
+            .await?
+        }
+        SinkKind::Http => drop(connector_config::http::receiver(Options::by_id(
+            outside,
+            sink.connection,
+        )?)?),
+        #[cfg(feature = "kafka")]
+        SinkKind::Kafka => await_upstream(attempt.cancel, kafka::check_sink(outside, item)).await?,
+        #[cfg(not(feature = "kafka"))]
+        SinkKind::Kafka => return Err(connector_config::not_built("Kafka")),
+    }
     add_upstream_ops(
         attempt,
         vec![CatalogOp::CreateItem(Arc::new(item.clone()))],

@@ -19,6 +19,7 @@ pub mod introspection;
 pub mod notify;
 pub mod prepare;
 pub mod query;
+pub mod recency;
 pub mod sequence;
 mod steps;
 pub mod subscribe;

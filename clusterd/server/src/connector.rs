@@ -8,7 +8,6 @@
 //!
 //! Runners have threads of their own, so that decoding does not delay sessions or Raft.
 
-#[cfg(feature = "kafka")]
 mod feed;
 mod loads;
 mod order;
@@ -17,6 +16,7 @@ mod target;
 
 use catalog::external::External;
 use catalog::session::Session;
+use catalog::sink::SinkKind;
 use catalog::{Item, ItemKind, Origin};
 use connect::postgres::{Upstream, drop_slot};
 use connect::{Connector, Ended, State as Stage, Status, StatusSender, Target};
@@ -68,6 +68,8 @@ struct RunnerSpec {
     externals: Vec<Arc<External>>,
     /// For a source whose position depends on it.
     level: Option<Level>,
+    /// For a sink to PostgreSQL: its relation, and the sources that must not follow its table.
+    related: Vec<GlobalId>,
 }
 
 impl RunnerSpec {
@@ -97,7 +99,20 @@ impl RunnerSpec {
             &item.kind,
             ItemKind::Source(source) if matches!(source.origin, Origin::Kafka(_))
         );
+        let mirror = item
+            .sink()
+            .filter(|sink| matches!(sink.kind(), SinkKind::Postgres(_)));
+        let followers = catalog
+            .items
+            .sources()
+            .filter(|source| matches!(source.origin(), Some(Origin::Postgres(_))));
         Some(RunnerSpec {
+            related: mirror.map_or(vec![], |sink| {
+                followers
+                    .map(|source| source.id)
+                    .chain([sink.from])
+                    .collect()
+            }),
             order,
             name: format!("{}.{}.{}", database.name, schema.name, item.name),
             copies: connector_config::copies(catalog, item.id),
@@ -203,6 +218,7 @@ impl Runners {
             ended: Arc::clone(&self.ended),
         };
         let has_ended = Arc::clone(&end.has_ended);
+        let registered = adapter.runners.register(session, &status);
         let work = work(
             Arc::clone(adapter),
             connector(adapter, state, item),
@@ -210,7 +226,7 @@ impl Runners {
             status,
         );
         let work = async move {
-            let _end = end;
+            let _guards = (end, registered);
             work.await;
         };
         let runner = Runner {
@@ -260,15 +276,11 @@ impl Drop for End {
 fn connector(adapter: &Arc<Adapter>, state: &State, item: &Item) -> Result<Arc<dyn Connector>> {
     let outside = adapter.upstream_context(state);
     match item.sink() {
-        #[cfg(feature = "kafka")]
-        Some(sink) => {
-            let feed = Arc::new(feed::SinkFeed::new(adapter, item.id));
-            Ok(Arc::new(connector_config::kafka::sink(
-                outside, item.id, sink, feed,
-            )?))
-        }
-        #[cfg(not(feature = "kafka"))]
-        Some(_) => Err(connector_config::not_built("Kafka")),
+        Some(sink) => connector_config::sink(
+            outside,
+            item,
+            Arc::new(feed::SinkFeed::new(adapter, item.id, sink.from)),
+        ),
         None => {
             let part = adapter.clusters.memory_limit_bytes() / TRANSACTION_PART;
             let part = part.min(state::state::STAGED_BYTES_MAX);

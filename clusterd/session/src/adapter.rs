@@ -14,6 +14,7 @@ pub mod plan_cache;
 pub(crate) mod query_threads;
 pub mod read_point;
 mod remote_queue;
+mod runners;
 pub mod sequences;
 pub mod subscriptions;
 pub mod system_relations;
@@ -162,6 +163,7 @@ pub struct Adapter {
     pub refused: RefusedLogins,
     pub own_commits: own_commits::OwnCommits,
     pub leases: Leases,
+    pub runners: runners::Runners,
     pub subscriptions: subscriptions::SharedSubscriptions,
     /// Held by the subscription that is following the replacement of a materialized view.
     pub(crate) switch_turn: tokio::sync::Mutex<()>,
@@ -263,6 +265,7 @@ impl Adapter {
             memory: Pool::new(memory),
             helpers: QueryThreadLimiter::new(),
             leases: Leases::default(),
+            runners: runners::Runners::default(),
             subscriptions: subscriptions::SharedSubscriptions::default(),
             switch_turn: tokio::sync::Mutex::default(),
             notification_hub,
@@ -361,6 +364,7 @@ impl Adapter {
     pub fn serve(self: &Arc<Self>, transport: &dyn Transport) {
         self.serve_cancels(transport);
         self.serve_turns(transport);
+        self.serve_recency(transport);
         self.sequences.serve(transport);
         reports::serve(self, transport);
     }

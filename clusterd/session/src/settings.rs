@@ -492,6 +492,20 @@ static SETTINGS: &[SettingDef] = &[
         "For tools for Materialize: the oldest version that dbt-materialize accepts."
     ),
     setting!(
+        "real_time_recency",
+        "off",
+        Kind::Bool,
+        false,
+        "Statements wait until their sources have all that was committed upstream."
+    ),
+    setting!(
+        "real_time_recency_timeout",
+        "10s",
+        Kind::Millis,
+        false,
+        "Ends a statement that waits for its sources for this long."
+    ),
+    setting!(
         "role",
         "none",
         Kind::Text,
@@ -747,6 +761,7 @@ struct CachedSettings {
     role: Arc<str>,
     reported: Arc<[(&'static str, String)]>,
     lock_timeout: Option<Duration>,
+    real_time_recency: bool,
     statement_timeout: Option<Duration>,
     idle_in_transaction_timeout: Option<Duration>,
     idle_timeout: Option<Duration>,
@@ -835,6 +850,7 @@ impl Settings {
                 .map(|def| (display_name(def.name), self.value(def).to_owned()))
                 .collect(),
             lock_timeout: self.millis("lock_timeout"),
+            real_time_recency: self.known("real_time_recency") == "on",
             statement_timeout: self.millis("statement_timeout"),
             idle_in_transaction_timeout: self.millis("idle_in_transaction_session_timeout"),
             idle_timeout: self.millis("idle_session_timeout"),
@@ -1192,6 +1208,14 @@ impl Settings {
     /// Whether new transactions are read-only by default.
     pub fn read_only_by_default(&self) -> bool {
         self.hot.read_only_by_default
+    }
+
+    pub fn real_time_recency(&self) -> bool {
+        self.hot.real_time_recency
+    }
+
+    pub fn real_time_recency_timeout(&self) -> Option<Duration> {
+        self.millis("real_time_recency_timeout")
     }
 
     /// How long a statement may wait for a lock.

@@ -63,6 +63,8 @@ pub struct Transaction {
     /// Whether the transaction has left its first read point.
     has_moved: bool,
     has_older_catalog: bool,
+    /// The sources for which it has waited under `real_time_recency`.
+    recent_sources: BTreeSet<repr::GlobalId>,
     /// Each statement gets a new read point, and what queries read is not checked at commit.
     read_committed: bool,
     /// Whether this is a single statement that runs again if its commit is refused.
@@ -133,6 +135,7 @@ impl Transaction {
             is_retried: false,
             has_moved: false,
             has_older_catalog: false,
+            recent_sources: BTreeSet::new(),
             claims: vec![],
 
             catalog_ops: vec![],

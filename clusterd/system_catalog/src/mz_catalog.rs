@@ -326,9 +326,16 @@ fn sinks(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             ("oid", Datum::Oid(oid(item.id.0))),
             ("schema_id", Datum::Oid(oid(schema.id.0))),
             ("name", Datum::String(&item.name)),
-            ("type", Datum::String("kafka")),
+            ("type", Datum::String(item.connector_type())),
             ("from_id", Datum::String(&sink.from.to_string())),
-            ("topic", Datum::String(&sink.topic.name)),
+            (
+                "topic",
+                if sink.topic.name.is_empty() {
+                    Datum::Null
+                } else {
+                    Datum::String(&sink.topic.name)
+                },
+            ),
             ("cluster_id", number(sink.cluster.0)),
             ("owner_id", Datum::Oid(oid(item.owner.0))),
             ("create_sql", Datum::String(&create_sql(ctx.catalog, item))),

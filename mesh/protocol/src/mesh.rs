@@ -188,6 +188,10 @@ impl Kind {
     /// From a new replica to a node of another one, on [`Lane::Bulk`], a stream that is opened with a
     /// [`CopyCall`](crate::checkpoints::CopyCall). Sent from feature level 3 on.
     pub const COPY_CHECKPOINT: Kind = Kind(45);
+    /// To the node of a source's runner, on [`Lane::Peek`]: the runner's session and a time limit. The
+    /// answer is a `bool`: whether it has committed all that its server had when the call arrived.
+    /// Sent from feature level 3 on.
+    pub const RECENCY: Kind = Kind(46);
 }
 
 impl fmt::Display for Kind {

@@ -41,6 +41,8 @@ pub enum System {
     Kafka,
     SchemaRegistry,
     Aws,
+    /// From feature level 3 on.
+    Http,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -1,6 +1,7 @@
 //! Items: the objects in a schema.
 
 use super::rules::Deferral;
+use super::sink::SinkKind;
 use super::{Origin, Sequence, Sink, Source};
 use repr::{ClusterId, GlobalId, RoleId, SchemaId, ShardId, SqlType, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -296,6 +297,16 @@ impl Item {
         match &self.kind {
             ItemKind::Sink(sink) => Some(sink),
             _ => None,
+        }
+    }
+
+    /// The type in SHOW SOURCES and SHOW SINKS; empty for other items.
+    pub fn connector_type(&self) -> &'static str {
+        match self.sink().map(Sink::kind) {
+            Some(SinkKind::Kafka) => "kafka",
+            Some(SinkKind::Postgres(_)) => "postgres",
+            Some(SinkKind::Http) => "http",
+            None => self.origin().map_or("", Origin::name),
         }
     }
 

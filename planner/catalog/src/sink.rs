@@ -1,14 +1,14 @@
-//! Sinks: they send the changes of a relation to a Kafka topic. From feature level 1 on.
+//! Sinks: they send the changes of a relation to another system. From feature level 1 on.
 
 use super::Column;
-use super::topic::Encoding;
+use super::topic::{Encoding, SinkFormat};
 use repr::{ClusterId, GlobalId, ShardId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Sink {
     /// The sink's own rows are a `state::progress::Progress`. The position is a timestamp: all
-    /// changes before it are in the topic.
+    /// changes before it have been sent.
     pub shard: ShardId,
     pub cluster: ClusterId,
     pub from: GlobalId,
@@ -17,11 +17,12 @@ pub struct Sink {
     pub connection: GlobalId,
     /// The connection to a schema registry.
     pub registry: Option<GlobalId>,
+    /// Empty unless the sink writes to Kafka.
     pub topic: Topic,
     pub encoding: Encoding,
     /// Whether the sink first sends the rows at `as_of`.
     pub has_snapshot: bool,
-    /// The timestamp of the entry that created it. 0 in a request; set by apply.
+    /// The timestamp of the entry that has set `from`. 0 in a request; set by apply.
     pub as_of: Timestamp,
 }
 
@@ -32,4 +33,32 @@ pub struct Topic {
     pub partitions: Option<i32>,
     pub replication_factor: Option<i32>,
     pub compression: Option<String>,
+}
+
+/// The table that a sink to PostgreSQL keeps equal to its relation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MirrorTable {
+    pub schema: String,
+    pub name: String,
+    /// Whether it may have rows before the sink begins.
+    pub replaces_rows: bool,
+}
+
+/// The system that a sink writes to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SinkKind<'a> {
+    Kafka,
+    Postgres(&'a MirrorTable),
+    Http,
+}
+
+impl Sink {
+    /// The format tells it, because a stored struct cannot get another field.
+    pub fn kind(&self) -> SinkKind<'_> {
+        match &self.encoding.format {
+            SinkFormat::Json | SinkFormat::Avro => SinkKind::Kafka,
+            SinkFormat::JsonRequests => SinkKind::Http,
+            SinkFormat::Rows(table) => SinkKind::Postgres(table),
+        }
+    }
 }

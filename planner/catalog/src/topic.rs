@@ -101,9 +101,13 @@ pub struct Encoding {
 }
 
 /// The form of the keys and values that a sink writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SinkFormat {
     Json,
     /// With schemas in a registry.
     Avro,
+    /// JSON in HTTP requests. This and the next one are used from feature level 3 on.
+    JsonRequests,
+    /// The rows of a table in PostgreSQL.
+    Rows(crate::sink::MirrorTable),
 }

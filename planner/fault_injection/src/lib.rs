@@ -380,6 +380,14 @@ pub const BUGS: &[(&str, &str)] = &[
         "h133",
         "a cursor or a subscription outlives a change of its policies",
     ),
+    (
+        "h140",
+        "a sink to PostgreSQL commits its progress in a separate transaction",
+    ),
+    (
+        "h141",
+        "a deposed runner of a sink still writes to PostgreSQL",
+    ),
 ];
 
 /// The active bug. Always none in release builds.

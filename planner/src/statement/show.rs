@@ -21,7 +21,7 @@ use crate::statement::connector::external::external_named;
 use crate::statement::query::item_of_kind;
 use crate::types::coerce::Typed;
 use catalog::external::External;
-use catalog::{Catalog, Item, ItemKind, Origin, Schema};
+use catalog::{Catalog, Item, ItemKind, Schema};
 use plan::Finishing;
 use plan::mir::ColumnOrder;
 use repr::{Datum, RelationDesc, Row, RowPacker, SqlError, SqlState, SqlType};
@@ -190,7 +190,7 @@ fn list_objects(session: &SessionView<'_>, show: &ShowObjects) -> Result<List, S
         },
         ShowKind::Sources | ShowKind::Sinks => {
             let row = |item: &Arc<Item>| {
-                let kind = item.origin().map_or("kafka", Origin::name).to_owned();
+                let kind = item.connector_type().to_owned();
                 let cells = [item.name.clone(), kind, cluster_name(session, item)];
                 cells.map(Cell::Text).into()
             };

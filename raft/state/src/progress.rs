@@ -57,7 +57,11 @@ pub(crate) fn position_as_time(state: &State, shard: ShardId) -> Option<Timestam
     let mut time = None;
     state.shard(shard)?.for_each(state.last_ts(), |row, _| {
         if let Datum::String(position) = row.column(5) {
-            time = position.parse().ok();
+            // A sink to HTTP adds the request that it is sending.
+            time = position
+                .split('/')
+                .next()
+                .and_then(|time| time.parse().ok());
         }
     });
     time

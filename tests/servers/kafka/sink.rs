@@ -6,9 +6,10 @@ use std::sync::Arc;
 use catalog::Column;
 use catalog::topic::{Encoding, Envelope, SinkFormat};
 use connect::model::{Database, Step};
+use connect::sink::{Batch, Changes, FeedStart, SinkInput};
 use connect::{Ended, Failure, State};
 use host::BoxFuture;
-use kafka::{Batch, Changes, Sink, SinkInput};
+use kafka::Sink;
 use rdkafka::Message;
 use rdkafka::message::Headers;
 use rdkafka::producer::{BaseRecord, Producer};
@@ -45,10 +46,13 @@ impl ChangeLog {
 }
 
 impl SinkInput for ChangeLog {
-    fn changes(&self, from: Option<Timestamp>) -> BoxFuture<'_, Result<Box<dyn Changes>, Failure>> {
+    fn changes(
+        &self,
+        FeedStart { from, .. }: FeedStart,
+    ) -> BoxFuture<'_, Result<Box<dyn Changes>, Failure>> {
         let mut all = self.0.subscribe();
         all.mark_changed();
-        let from = from.unwrap_or(0);
+
         Box::pin(async move { Ok(Box::new(Subscription { all, from }) as Box<dyn Changes>) })
     }
 }
@@ -67,7 +71,11 @@ impl Changes for Subscription {
             let updates = all.updates.iter().filter(|(time, ..)| *time >= self.from);
             let (updates, upper) = (updates.cloned().collect(), all.upper);
             self.from = self.from.max(upper);
-            Ok(Batch { updates, upper })
+            Ok(Batch {
+                updates,
+                upper,
+                ..Batch::default()
+            })
         })
     }
 }

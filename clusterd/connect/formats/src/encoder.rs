@@ -84,7 +84,9 @@ impl Encoder {
             .filter(|at| !columns[*at].is_dropped())
             .collect();
         let writer = |places: &[usize]| match format {
-            SinkFormat::Json => Writer::Json(json::Writer::new(columns, places)),
+            SinkFormat::Json | SinkFormat::JsonRequests | SinkFormat::Rows(_) => {
+                Writer::Json(json::Writer::new(columns, places))
+            }
             SinkFormat::Avro => Writer::Avro(avro::Writer::new(columns, places)),
         };
         Ok(Encoder {

@@ -28,27 +28,46 @@
 //!   Lower bounds of arrays are not written.
 
 #![forbid(unsafe_code)]
+#![cfg_attr(
+    not(feature = "decoding"),
+    allow(dead_code, reason = "readers share modules with the encoder")
+)]
 
+#[cfg(feature = "decoding")]
 mod avro;
+#[cfg(feature = "decoding")]
 mod csv;
+#[cfg(feature = "decoding")]
 mod debezium;
+#[cfg(feature = "decoding")]
 mod decoder;
 mod encoder;
 mod error;
+#[cfg(feature = "decoding")]
 mod json;
+#[cfg(feature = "decoding")]
 mod layout;
+#[cfg(feature = "decoding")]
 mod logical;
+#[cfg(feature = "decoding")]
 mod part;
+#[cfg(feature = "decoding")]
 mod protobuf;
+#[cfg(feature = "decoding")]
 mod value;
 mod wire;
 
+#[cfg(feature = "decoding")]
 pub use avro::avro_format;
+#[cfg(feature = "decoding")]
 pub use decoder::{Decoded, Decoder, Message};
 pub use encoder::{Encoder, Record};
 pub use error::Error;
+#[cfg(feature = "decoding")]
 pub use layout::{Layout, layout};
+#[cfg(feature = "decoding")]
 pub use part::typed;
+#[cfg(feature = "decoding")]
 pub use protobuf::{is_protobuf_of_level_1, protobuf_format};
 
 /// A schema from a registry.

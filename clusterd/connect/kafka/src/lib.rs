@@ -51,7 +51,7 @@ use connect::{Failure, FailureKind};
 
 pub use brokers::{Brokers, Sasl};
 pub use registry::Registry;
-pub use sink::{Batch, Changes, Sink, SinkInput};
+pub use sink::Sink;
 pub use source::{Source, Table, error_columns};
 
 fn transient(message: impl Into<String>) -> Failure {

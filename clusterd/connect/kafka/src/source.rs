@@ -8,16 +8,19 @@ mod reader;
 mod topic;
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
 
 use catalog::Column;
 use catalog::topic::{Decoding, Envelope, Start};
+use connect::recency::{RecencyRound, beside};
 use connect::{
     Claim, Connector, Failure, FailureKind, FollowOutcome, Run, TableChanges, TableId, Target,
 };
 use host::BoxFuture;
 use repr::{Level, Row, SqlType};
+use tokio::sync::watch::Sender;
 
 use self::batch_collector::{Batch, BatchCollector, Changes, Stop};
 use self::compaction::Compaction;
@@ -87,12 +90,67 @@ impl Connector for Source {
         run: Run<'a>,
         claim: &'a mut Claim,
     ) -> BoxFuture<'a, Result<FollowOutcome, Failure>> {
-        Box::pin(self.stream(run, claim))
+        Box::pin(async move {
+            let committed = Sender::new(None);
+            beside(
+                self.stream(run, claim, &committed),
+                self.serve_recency(run, &committed),
+            )
+            .await
+        })
     }
 }
 
 impl Source {
-    async fn stream(&self, run: Run<'_>, claim: &mut Claim) -> Result<FollowOutcome, Failure> {
+    /// Answers [requests for recency](connect::recency).
+    async fn serve_recency(
+        &self,
+        run: Run<'_>,
+        committed: &Sender<Option<Position>>,
+    ) -> Infallible {
+        let mut kept = None;
+        loop {
+            let round = RecencyRound::next(run.status).await;
+            let catch_up = async {
+                let inspector = match kept.take() {
+                    Some(inspector) => inspector,
+                    None => Inspector::start(self, &**run.clock).await?,
+                };
+                let mut positions = committed.subscribe();
+                let position = positions
+                    .wait_for(Option::is_some)
+                    .await
+                    .expect("the sender is borrowed")
+                    .clone();
+                let ends = inspector
+                    .verify(&position.unwrap_or_default(), true)
+                    .await?
+                    .expect("the ends were wanted")
+                    .offsets;
+                kept = Some(inspector);
+                let has_ends = |position: &Option<Position>| {
+                    position
+                        .as_ref()
+                        .is_some_and(|position| progress::behind(position, &ends) == 0)
+                };
+                drop(
+                    positions
+                        .wait_for(has_ends)
+                        .await
+                        .expect("the sender is borrowed"),
+                );
+                Ok::<_, Failure>(())
+            };
+            round.finish(catch_up.await, &**run.clock).await;
+        }
+    }
+
+    async fn stream(
+        &self,
+        run: Run<'_>,
+        claim: &mut Claim,
+        committed: &Sender<Option<Position>>,
+    ) -> Result<FollowOutcome, Failure> {
         let followed = self.tables.keys().filter(|id| !claim.failed.contains(id));
         let (old, new): (Vec<TableId>, Vec<TableId>) =
             followed.partition(|id| claim.copied.contains(id));
@@ -165,6 +223,7 @@ impl Source {
             let has_grown = ends
                 .as_ref()
                 .is_some_and(|ends| ends.len() > position.partitions());
+            committed.send_replace(Some(position.clone()));
             progress.note_commit(&position, ends, counts, gather.message_bytes_mean());
             match stop {
                 Some(Stop::Failed(failure)) => return Err(failure),

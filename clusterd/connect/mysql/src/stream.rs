@@ -5,6 +5,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use connect::batch::{Batch, Written};
+use connect::recency::beside;
 use connect::{Run, State};
 use futures::FutureExt;
 use host::{BoxFuture, Instant};
@@ -16,7 +17,7 @@ use crate::error::Error;
 use crate::log::Log;
 use crate::received::Received;
 use crate::server::{SILENCE_MAX, Session};
-use crate::watch::watch;
+use crate::watch::{serve_recency, watch};
 use crate::{BinlogPosition, Position, Source};
 
 /// Whole transactions are gathered into one commit up to this size. While a commit runs and as much
@@ -51,7 +52,11 @@ pub(crate) async fn stream(
     }
     let applied = Sender::new(position.place.clone());
     let mut watching = match end {
-        None => watch(source, run, applied.subscribe()).boxed(),
+        None => beside(
+            watch(source, run, applied.subscribe()),
+            serve_recency(source, run, &applied),
+        )
+        .boxed(),
         Some(_) => pending().boxed(),
     };
     let mut stream = Stream {
@@ -78,7 +83,11 @@ pub(crate) async fn stream(
                 return Ok(());
             }
             // Nothing waits for a commit, so the tables have all that was received.
-            applied.send_replace(stream.received.complete().place.clone());
+            let complete = &stream.received.complete().place;
+            // The receivers are in this task, which would otherwise wake itself without end.
+            applied.send_if_modified(|applied| {
+                std::mem::replace(applied, complete.clone()) != *complete
+            });
         }
         let is_reading = failed.is_none() && !stream.is_full();
         let step = tokio::select! {

@@ -4,8 +4,9 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use connect::recency::RecencyRound;
 use connect::{Lag, Run};
-use tokio::sync::watch::Receiver;
+use tokio::sync::watch::{Receiver, Sender};
 
 use crate::error::Error;
 use crate::position::file_number;
@@ -32,6 +33,35 @@ pub(crate) async fn watch(
         }
         tracing::debug!(%error, "cannot watch the upstream server");
         run.clock.sleep(INTERVAL * TABLES_EVERY).await;
+    }
+}
+
+/// Answers [requests for recency](connect::recency).
+pub(crate) async fn serve_recency(
+    source: &Source,
+    run: Run<'_>,
+    applied: &Sender<BinlogPosition>,
+) -> Infallible {
+    let mut kept = None;
+    loop {
+        let round = RecencyRound::next(run.status).await;
+        let catch_up = async {
+            let mut session = match kept.take() {
+                Some(session) => session,
+                None => Session::open(&source.server, run.clock).await?,
+            };
+            let end = LogStatus::read(&mut session).await?.end;
+            kept = Some(session);
+            drop(
+                applied
+                    .subscribe()
+                    .wait_for(|applied| applied.order() >= end.order())
+                    .await
+                    .expect("the sender is borrowed"),
+            );
+            Ok::<_, Error>(())
+        };
+        round.finish(catch_up.await, &**run.clock).await;
     }
 }
 

@@ -138,9 +138,9 @@ impl Stream<'_> {
     fn show_applied(&self) {
         let applied = self.received.complete();
         self.surroundings.status.send_if_modified(|status| {
-            status.applied = applied;
-            // Only the watch reads the position, and needs no wake-up.
-            false
+            // Only requests for recency need a wake-up.
+            std::mem::replace(&mut status.applied, applied) != applied
+                && status.recency.has_open_request()
         });
     }
 

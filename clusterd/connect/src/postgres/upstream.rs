@@ -29,6 +29,11 @@ impl Upstream {
             guard: AddressFilter::default(),
         }
     }
+
+    /// Another name of the same host is not recognized.
+    pub fn is_same_database(&self, other: &Upstream) -> bool {
+        (&self.host, self.port, &self.database) == (&other.host, other.port, &other.database)
+    }
 }
 
 impl fmt::Debug for Upstream {

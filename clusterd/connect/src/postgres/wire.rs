@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use fallible_iterator::FallibleIterator;
 use host::Clock;
+use postgres_protocol::IsNull;
 use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
 use postgres_protocol::message::backend::{ErrorFields, Header, Message};
@@ -32,6 +33,8 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(30);
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
 /// How much is read from the socket at once.
 const READ_BYTES: usize = 64 << 10;
+const TEXT_ARRAY_OID: u32 = 1009;
+const BINARY_FORMAT: i16 = 1;
 
 /// Settings that the text forms of values depend on, and time limits that a long copy would hit.
 /// They override the defaults of the role and the database.
@@ -235,6 +238,66 @@ impl Connection {
         }
     }
 
+    /// Queues a statement whose parameters are arrays of text in binary form.
+    pub(super) fn queue(&mut self, sql: &str, params: &[BytesMut]) -> Result<(), Error> {
+        frontend::parse(
+            "",
+            sql,
+            params.iter().map(|_| TEXT_ARRAY_OID),
+            &mut self.output,
+        )
+        .map_err(invalid)?;
+        let write = |param: &BytesMut, out: &mut BytesMut| {
+            out.extend_from_slice(param);
+            Ok(IsNull::No)
+        };
+        frontend::bind("", "", [BINARY_FORMAT], params, write, [], &mut self.output).map_err(
+            |_| Error::Protocol("the parameters of a statement are too large".to_owned()),
+        )?;
+        frontend::execute("", 0, &mut self.output).map_err(invalid)
+    }
+
+    /// Runs the queued statements in one round trip, and returns how many rows each has changed.
+    pub(super) async fn run_queued(&mut self) -> Result<Vec<usize>, Error> {
+        frontend::sync(&mut self.output);
+        self.row_counts().await
+    }
+
+    async fn row_counts(&mut self) -> Result<Vec<usize>, Error> {
+        self.flush().await?;
+        let mut counts = vec![];
+        loop {
+            match self.receive_known().await? {
+                Message::CommandComplete(body) => {
+                    let count = body.tag().map_err(invalid)?.rsplit(' ').next();
+                    counts.push(count.and_then(|count| count.parse().ok()).unwrap_or(0));
+                }
+                Message::ReadyForQuery(_) => return Ok(counts),
+                Message::ParseComplete | Message::BindComplete => {}
+                _ => {
+                    return Err(Error::Protocol(
+                        "unexpected answer to a statement".to_owned(),
+                    ));
+                }
+            }
+        }
+    }
+
+    /// Begins COPY ... FROM STDIN. Its data follows by [`Connection::send_data`].
+    pub(super) async fn copy_in(&mut self, sql: &str) -> Result<(), Error> {
+        frontend::query(sql, &mut self.output).map_err(invalid)?;
+        self.flush().await?;
+        match self.receive_known().await? {
+            Message::CopyInResponse(_) => Ok(()),
+            _ => Err(Error::Protocol("unexpected answer to COPY".to_owned())),
+        }
+    }
+
+    pub(super) async fn end_copy_in(&mut self) -> Result<(), Error> {
+        frontend::copy_done(&mut self.output);
+        self.row_counts().await.map(drop)
+    }
+
     /// Begins COPY ... TO STDOUT. Its data follows by [`Connection::copied`].
     pub(super) async fn copy_out(&mut self, sql: &str) -> Result<(), Error> {
         frontend::query(sql, &mut self.output).map_err(invalid)?;
@@ -270,7 +333,7 @@ impl Connection {
         }
     }
 
-    /// Sends data in two-way copy mode.
+    /// Sends data in copy mode.
     pub(super) async fn send_data(&mut self, data: &[u8]) -> Result<(), Error> {
         let message = frontend::CopyData::new(data).map_err(invalid)?;
         message.write(&mut self.output);

@@ -1,9 +1,9 @@
-//! The tables and the slots of sources that follow PostgreSQL.
+//! The tables of sources that follow PostgreSQL, and of sinks that write to it.
 
 use super::draft::{Draft, changed, copied_columns, twice};
-use connect::postgres::{FoundTable, Source, Table, check_copy, inspect};
-use connector_config::postgres::{parts, source, stored};
-use connector_config::{UpstreamContext, to_sql_error};
+use connect::postgres::{FoundTable, SinkTable, Source, Table, check_copy, inspect};
+use connector_config::postgres::{parts, sinks_into, source, stored};
+use connector_config::{UpstreamContext, sink_id, to_sql_error};
 use host::Clock;
 use planner::statement::NewTable;
 use repr::error::Result;
@@ -25,6 +25,18 @@ pub(super) async fn add_tables(
         }
         error => to_sql_error(error),
     })?;
+    if let Some((sink, table)) = sinks_into(outside, &source.upstream)
+        .find(|(_, table)| found.table(&table.schema, &table.name).is_ok())
+    {
+        let message = format!(
+            "the publication has table {}.{}, which sink \"{}\" writes",
+            table.schema, table.name, sink.name
+        );
+        return Err(
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_hint("Its changes could come back without end. Publish only other tables."),
+        );
+    }
     let level = outside.state.catalog().level;
     let mut tables = BTreeMap::new();
     for id in draft.refreshed() {
@@ -111,5 +123,35 @@ fn with_same_columns(old: &Table, found: &FoundTable) -> Result<Table> {
         columns,
         key: old.key.clone(),
         ..now
+    })
+}
+
+pub(super) async fn check_sink(
+    outside: UpstreamContext<'_>,
+    table: &SinkTable,
+    clock: &Arc<dyn Clock>,
+) -> Result<()> {
+    let by_address = sinks_into(outside, &table.server)
+        .find(|(_, other)| (&other.schema, &other.name) == (&table.schema, &table.name));
+    let rival = match by_address {
+        Some((sink, _)) => Some(sink),
+        None => {
+            let last = table.check(clock).await?;
+            outside
+                .state
+                .catalog()
+                .items
+                .sources()
+                .map(Arc::as_ref)
+                .find(|sink| Some(sink_id(outside.state, sink.id)) == last)
+        }
+    };
+    rival.map_or(Ok(()), |sink| {
+        let message = format!(
+            "sink {} already writes to table {}.{}",
+            sink.name, table.schema, table.name
+        );
+        Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message)
+            .with_hint("Drop that sink first, or choose another table."))
     })
 }

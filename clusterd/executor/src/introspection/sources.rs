@@ -2,7 +2,7 @@
 //! these rows.
 
 use catalog::grants::Privileges;
-use catalog::{Item, Origin, Subject};
+use catalog::{Item, Subject};
 use connector_config::runner::RunnerId;
 use planner::statement::rights::Authorizer;
 use repr::{Datum, GlobalId, Level, NodeId, PgTimestamp};
@@ -51,10 +51,7 @@ pub(super) fn connector_statuses(
         let mut row = vec![
             ("id", Datum::String(&id)),
             ("name", Datum::String(&item.name)),
-            (
-                "type",
-                Datum::String(item.origin().map_or("kafka", Origin::name)),
-            ),
+            ("type", Datum::String(item.connector_type())),
         ];
         if !of_sinks {
             row.push(("source_id", Datum::String(&id)));

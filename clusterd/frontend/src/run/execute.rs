@@ -10,6 +10,7 @@ use executor::prepare::settings::bind_settings;
 use executor::prepare::{self, current_plan};
 use executor::query::advance::advance;
 use executor::query::{self, does_without_cluster};
+use executor::recency::wait_for_sources;
 use executor::transaction::durable_locks::check_locks;
 use executor::transaction::references::{set_constraints, settle_references};
 use executor::transaction::refresh::refresh_if_read_committed;
@@ -30,6 +31,7 @@ use session::statement::prepared::Prepared;
 use session::transaction::failure::Failure;
 use std::borrow::Cow;
 use std::sync::Arc;
+use syntax::ast::Statement;
 
 pub(super) async fn execute(
     attempt: &mut Attempt<'_>,
@@ -40,11 +42,14 @@ pub(super) async fn execute(
     if !attempt.running().is_retry() {
         refresh_if_read_committed(attempt).await?;
     }
-    let point = if blind {
+    let mut point = if blind {
         local_read_point(attempt)
     } else {
         statement_read_point(attempt).await?
     };
+    if attempt.context.settings.real_time_recency() && !blind {
+        point = Box::pin(recent_point(attempt, prepared, point)).await?;
+    }
     check_locks(attempt, &point.state)?;
     let current = current_plan(attempt, prepared, &point)?;
     if !only_inserts(&current) {
@@ -227,4 +232,27 @@ fn only_reads(compiled: &Compiled) -> bool {
         },
     };
     select.effects.is_empty()
+}
+
+/// A read point at which the statement's sources have caught up.
+async fn recent_point(
+    attempt: &mut Attempt<'_>,
+    prepared: &Arc<Prepared>,
+    point: ReadPoint,
+) -> Result<ReadPoint, Failure> {
+    if attempt.txn.is_in_round() {
+        // The statements of a round share its read point.
+        return Err(Failure::LeavesRound(ContentionKey::CATALOG));
+    }
+    let current = current_plan(attempt, prepared, &point)?;
+    let catalog = Arc::clone(attempt.txn.view(&point).0.catalog());
+    let reads_rows = match current.compiled.plan() {
+        Some(Plan::Ddl(_)) => matches!(*current.source.statement, Statement::CreateTableAs(_)),
+        Some(Plan::Query(QueryPlan::Explain(_))) => false,
+        Some(_) | None => true,
+    };
+    if reads_rows && wait_for_sources(attempt, &current.needs, &catalog).await? {
+        return Ok(statement_read_point(attempt).await?);
+    }
+    Ok(point)
 }

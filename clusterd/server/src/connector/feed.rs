@@ -4,11 +4,11 @@
 //! feed then goes on with others.
 
 use catalog::{Catalog, Item, Sink};
+use connect::sink::{Batch, BatchEnd, Changes, FeedStart, SinkInput};
 use connect::{Failure, FailureKind};
 use executor::prepare;
 use frontend::script::run_simple;
 use host::{BoxFuture, TaskHandle};
-use kafka::{Batch, Changes, SinkInput};
 use repr::error::{ErrorKind, Result};
 use repr::{Datum, Diff, GlobalId, Row, SqlError, SqlState, Timestamp};
 use session::Session;
@@ -25,7 +25,7 @@ use tokio::sync::mpsc;
 /// The columns of a subscription before those of its relation: timestamp, whether it is progress,
 /// count.
 const OWN_COLUMNS: usize = 3;
-/// A batch ends at the next timestamp when it has this size. One timestamp is never divided.
+/// A batch ends at the next timestamp when it has this size. Only a mirror's snapshot is divided.
 const BATCH_BYTES: usize = 1 << 20;
 /// The pause between two reads of a relation that depends on no table.
 const CONSTANT_PERIOD: Duration = Duration::from_secs(1);
@@ -35,11 +35,14 @@ type Updates = Vec<(Timestamp, Row, Diff)>;
 pub(super) struct SinkFeed {
     adapter: Arc<Adapter>,
     sink: GlobalId,
+    /// The feed ends when the sink gets another one.
+    relation: GlobalId,
 }
 
 impl SinkFeed {
-    pub fn new(adapter: &Arc<Adapter>, sink: GlobalId) -> SinkFeed {
+    pub fn new(adapter: &Arc<Adapter>, sink: GlobalId, relation: GlobalId) -> SinkFeed {
         SinkFeed {
+            relation,
             adapter: Arc::clone(adapter),
             sink,
         }
@@ -47,12 +50,16 @@ impl SinkFeed {
 }
 
 impl SinkInput for SinkFeed {
-    fn changes(&self, from: Option<Timestamp>) -> BoxFuture<'_, Result<Box<dyn Changes>, Failure>> {
+    fn changes(&self, start: FeedStart) -> BoxFuture<'_, Result<Box<dyn Changes>, Failure>> {
         let (sender, batches) = mpsc::channel(1);
         let mut reader = Reader {
             adapter: Arc::clone(&self.adapter),
             sink: self.sink,
-            upper: from.unwrap_or(0),
+            relation: self.relation,
+            start,
+            began: self.adapter.env.storage().view().last_ts(),
+            begins_snapshot: false,
+            upper: start.from,
             batches: sender,
         };
         let send = async move {
@@ -89,7 +96,7 @@ impl Drop for Subscribed {
 fn failure(error: SqlError) -> Failure {
     if error.is_compacted() {
         return Failure::new(FailureKind::Final, "the changes that the sink has not sent are no longer kept")
-            .with_hint("Drop the sink, and create it again with a new topic. RETAIN HISTORY keeps changes for longer.");
+            .with_hint("Drop the sink, and create it again: it then begins with a snapshot. RETAIN HISTORY keeps changes for longer.");
     }
     Failure {
         message: format!("cannot read the changes: {}", error.message),
@@ -110,6 +117,12 @@ struct Span {
 struct Reader {
     adapter: Arc<Adapter>,
     sink: GlobalId,
+    relation: GlobalId,
+    start: FeedStart,
+    /// A mirror gets the changes up to this time together, since they may mend a row that it was refused.
+    began: Timestamp,
+    /// Whether the next batch is the first of a snapshot.
+    begins_snapshot: bool,
     /// The sink has all changes before this time.
     upper: Timestamp,
     batches: mpsc::Sender<Result<Batch, Failure>>,
@@ -126,9 +139,15 @@ impl Reader {
         loop {
             let state = self.adapter.read_points.join().await?.state;
             let sink = state.catalog().item(self.sink).and_then(|item| item.sink());
-            let (sink, now) = (sink.ok_or_else(SqlError::conflict)?, state.last_ts());
-            let as_of = self.upper.saturating_sub(1).max(sink.as_of);
+            let sink = sink.ok_or_else(SqlError::conflict)?;
+            let now = self.repeated_end().unwrap_or(state.last_ts());
             let has_snapshot = sink.has_snapshot && self.upper <= sink.as_of;
+            let as_of = if has_snapshot && self.start.is_mirror {
+                now
+            } else {
+                self.upper.saturating_sub(1).max(sink.as_of)
+            };
+            self.begins_snapshot |= has_snapshot;
             // A subscription to a relation without inputs would end at once, with all future
             // changes of its temporal filters.
             let is_constant = (state.catalog().item(sink.from))
@@ -142,7 +161,7 @@ impl Reader {
                 }
             });
             let is_search = last.is_some();
-            let last = last.or(is_constant.then_some(now));
+            let last = last.or(is_constant.then_some(now)).or(self.repeated_end());
             let span = Span {
                 as_of,
                 has_snapshot,
@@ -159,7 +178,10 @@ impl Reader {
                 continue;
             }
             let last = last.unwrap_or(now);
-            if error.kind() != ErrorKind::LimitExceeded && !error.may_be_of_a_row() {
+            let may_copy = self.start.is_mirror && self.upper > 0;
+            if may_copy && error.is_compacted() {
+                (self.upper, failing) = (0, None);
+            } else if error.kind() != ErrorKind::LimitExceeded && !error.may_be_of_a_row() {
                 return Err(error);
             } else if self.upper > before {
                 // The next subscription shows whether it fails from here on, too.
@@ -167,17 +189,29 @@ impl Reader {
                 failing = Some(last);
             } else if error.may_be_of_a_row() {
                 self.skip_error(span).await?;
+            } else if may_copy {
+                (self.upper, failing) = (0, None);
             } else {
                 return Err(error);
             }
         }
     }
 
+    /// The last time of the write that is being repeated.
+    fn repeated_end(&self) -> Option<Timestamp> {
+        self.start
+            .repeat_until
+            .filter(|upper| self.upper < *upper)
+            .map(|upper| upper - 1)
+    }
+
     /// Sends the changes of a span.
     async fn stream(&mut self, span: Span, is_search: bool) -> Result<()> {
-        let mut reading = Reading::open(&self.adapter, self.sink, span).await?;
+        let mut reading = Reading::open(self, span).await?;
         while let Some(batch) = reading.next().await? {
-            if is_search && batch.updates.is_empty() {
+            let is_needed =
+                span.has_snapshot && self.start.is_mirror || self.repeated_end().is_some();
+            if is_search && batch.updates.is_empty() && !is_needed {
                 // The sink would take this step towards an error for the end of its trouble.
                 self.upper = batch.upper
             } else {
@@ -191,6 +225,7 @@ impl Reader {
     /// timestamp. Fails while the relation has an error.
     async fn skip_error(&mut self, span: Span) -> Result<()> {
         let now = self.adapter.read_points.join().await?.ts;
+        let now = self.repeated_end().unwrap_or(now);
         let mut updates = self.rows_at(now).await.map_err(|error| {
             if error.may_be_of_a_row() {
                 error.with_hint("The sink goes on when its relation can be read again.")
@@ -208,9 +243,13 @@ impl Reader {
                 Err(error) => return Err(error),
             }
         }
+        self.begins_snapshot |= span.has_snapshot;
+        // The write ends here, so that its repetition finds this time again.
         self.send(Batch {
             updates,
             upper: now + 1,
+            begins_snapshot: false,
+            end: BatchEnd::Closed,
         })
         .await
     }
@@ -221,7 +260,7 @@ impl Reader {
             has_snapshot: true,
             up_to: Some(as_of + 1),
         };
-        let mut reading = Reading::open(&self.adapter, self.sink, span).await?;
+        let mut reading = Reading::open(self, span).await?;
         let mut rows = vec![];
         while let Some(batch) = reading.next().await? {
             rows.extend(batch.updates);
@@ -229,7 +268,16 @@ impl Reader {
         Ok(rows)
     }
 
-    async fn send(&mut self, batch: Batch) -> Result<()> {
+    async fn send(&mut self, mut batch: Batch) -> Result<()> {
+        batch.begins_snapshot = std::mem::take(&mut self.begins_snapshot);
+        batch.end = match self.repeated_end() {
+            Some(last) if batch.upper <= last => BatchEnd::Incomplete,
+            Some(_) => BatchEnd::Closed,
+            None if self.start.is_mirror && (1..=self.began).contains(&batch.upper) => {
+                BatchEnd::MoreFollows
+            }
+            None => batch.end,
+        };
         self.upper = batch.upper;
         let sent = self.batches.send(Ok(batch)).await;
         sent.map_err(|_| SqlError::shutdown())
@@ -243,17 +291,23 @@ struct Reading {
     /// Further columns were added later, and are left out.
     arity: usize,
     up_to: Option<Timestamp>,
+    /// The time of a snapshot that may come in pieces.
+    divided: Option<Timestamp>,
     has_ended: bool,
     updates: Updates,
 }
 
 impl Reading {
-    async fn open(adapter: &Arc<Adapter>, id: GlobalId, span: Span) -> Result<Reading> {
+    async fn open(reader: &Reader, span: Span) -> Result<Reading> {
+        let (adapter, id) = (&reader.adapter, reader.sink);
         let mut login = adapter.login().await?;
         login.proof = Proof::Node;
         let catalog = Arc::clone(&login.catalog);
         let item = catalog.item(id).ok_or_else(SqlError::conflict)?;
-        let sink = item.sink().ok_or_else(SqlError::conflict)?;
+        let sink = item
+            .sink()
+            .filter(|sink| sink.from == reader.relation)
+            .ok_or_else(SqlError::conflict)?;
         let (start, text) = statement(&catalog, item, sink, span).ok_or_else(SqlError::conflict)?;
         let mut session = Session::enter(Arc::clone(adapter), login, start)?;
         session.set_active(&text);
@@ -277,6 +331,7 @@ impl Reading {
             session,
             arity: sink.sent.len(),
             up_to: span.up_to,
+            divided: (span.has_snapshot && reader.start.is_mirror).then_some(span.as_of),
             has_ended: false,
             updates: vec![],
         })
@@ -308,16 +363,19 @@ impl Reading {
                 (Some(Datum::MzTimestamp(time)), _, Some(Datum::Int64(diff))) => {
                     let is_next = self.updates.last().is_some_and(|(last, ..)| *last < time);
                     let update = (time, Row::pack(datums.take(self.arity)), diff);
-                    (
-                        (is_next && bytes >= BATCH_BYTES).then_some(time),
-                        Some(update),
-                    )
+                    let upper = if self.divided == Some(time) {
+                        Some(0)
+                    } else {
+                        is_next.then_some(time)
+                    };
+                    (upper.filter(|_| bytes >= BATCH_BYTES), Some(update))
                 }
                 _ => return Err(SqlError::internal("a change without its timestamp")),
             };
             let batch = upper.map(|upper| Batch {
                 updates: std::mem::take(&mut self.updates),
                 upper,
+                ..Batch::default()
             });
             bytes += row.byte_len();
             self.updates.extend(update);
@@ -328,7 +386,13 @@ impl Reading {
         // Without UP TO it ends only when the relation is gone.
         let upper = self.up_to.ok_or_else(SqlError::conflict)?;
         let updates = std::mem::take(&mut self.updates);
-        Ok((!std::mem::replace(&mut self.has_ended, true)).then_some(Batch { updates, upper }))
+        Ok(
+            (!std::mem::replace(&mut self.has_ended, true)).then_some(Batch {
+                updates,
+                upper,
+                ..Batch::default()
+            }),
+        )
     }
 }
 

@@ -179,7 +179,7 @@ impl Metrics {
             ),
             lag_seconds: gauge_f64_vec(
                 "clusterd_sink_lag_seconds",
-                "For how long the topic of a sink may have lacked changes.",
+                "For how long the target of a sink may have lacked changes.",
                 by,
             ),
             rows: counter_vec(

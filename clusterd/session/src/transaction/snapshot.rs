@@ -4,7 +4,7 @@
 use super::{Queued, Transaction};
 use crate::adapter::read_point::ReadPoint;
 use repr::error::Result;
-use repr::{ShardId, SqlError, Timestamp};
+use repr::{GlobalId, ShardId, SqlError, Timestamp};
 use state::{Outcome, State, Txn};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,6 +33,16 @@ impl Transaction {
 
     pub fn set_behind(&mut self, is_behind: bool) {
         self.behind = is_behind;
+    }
+
+    /// Whether the snapshot has all that was committed upstream of this source before the transaction.
+    /// Under READ COMMITTED each statement has to wait again.
+    pub fn is_recent(&self, source: GlobalId) -> bool {
+        !self.read_committed && self.recent_sources.contains(&source)
+    }
+
+    pub fn note_recent(&mut self, sources: impl IntoIterator<Item = GlobalId>) {
+        self.recent_sources.extend(sources);
     }
 
     pub fn ts(&self) -> Option<Timestamp> {

@@ -83,6 +83,9 @@ pub(crate) fn external_statement(
                     to: system(to)?,
                     options: BTreeMap::new(),
                 };
+                if connection.to == System::Http && scx.session.catalog.level < Level(3) {
+                    return Err(SqlError::needs_upgrade("a connection to HTTP"));
+                }
                 set_options(scx.session, &mut connection, options)?;
                 let kind = ExternalKind::Connection(connection);
                 Ok((kind, None, is_validated(with)?))

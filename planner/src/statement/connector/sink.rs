@@ -10,12 +10,12 @@ use crate::statement::connector::external::connection_to;
 use crate::statement::connector::ingest::{connector_item, new_connector};
 use crate::statement::definition::time_columns::time_columns;
 use catalog::external::System;
-use catalog::sink::Topic;
+use catalog::sink::{MirrorTable, SinkKind, Topic};
 use catalog::topic::{Encoding, Envelope, SinkFormat};
 use catalog::{Catalog, Column, Item, ItemKind, Sink};
-use repr::{ShardId, SqlError, SqlState};
+use repr::{Level, ShardId, SqlError, SqlState};
 use syntax::ast::{CreateSink, WithOption};
-use syntax::name::{Name, quote};
+use syntax::name::{Name, quote, split_name};
 use syntax::parse::fold;
 
 const COMPRESSIONS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
@@ -31,27 +31,27 @@ pub(crate) fn create_sink(
 
 fn sink(session: &SessionView<'_>, new: Connector, create: &CreateSink) -> Result<Plan, SqlError> {
     let from = sinkable(session, &Name::new(&create.from)?)?;
-    if !time_columns(from)?.is_empty() {
-        return Err(SqlError::unsupported(
-            "a sink from a view with now() as a column",
-            "Send a materialized view of its other columns.",
-        ));
-    }
-    let columns = from.columns().unwrap_or_default().iter();
-    let sent: Vec<Column> = columns
-        .filter(|column| !column.is_dropped())
-        .cloned()
-        .collect();
-    let connection = connection_to(session, System::Kafka, &create.connection)?.id;
+    let sent = sent_columns(from)?;
+    let connection = connection_to(session, create.into, &create.connection)?.id;
     let registry = create.registry.as_ref();
     let registry = registry.map(|name| connection_to(session, System::SchemaRegistry, name));
     let registry = registry.transpose()?.map(|registry| registry.id);
+    let (format, topic) = if create.into == System::Postgres {
+        (
+            SinkFormat::Rows(mirror_table(session.catalog, create)?),
+            Topic::default(),
+        )
+    } else if create.into == System::Http {
+        (SinkFormat::JsonRequests, Topic::default())
+    } else {
+        (
+            registry.map_or(SinkFormat::Json, |_| SinkFormat::Avro),
+            topic(&create.options)?,
+        )
+    };
     let encoding = Encoding {
         key: key_of(create, from, &sent)?,
-        format: match registry {
-            Some(_) => SinkFormat::Avro,
-            None => SinkFormat::Json,
-        },
+        format,
         envelope: create.envelope,
     };
     let sink = Sink {
@@ -61,7 +61,7 @@ fn sink(session: &SessionView<'_>, new: Connector, create: &CreateSink) -> Resul
         sent,
         connection,
         registry,
-        topic: topic(&create.options)?,
+        topic,
         encoding,
         has_snapshot: has_snapshot(&create.with)?,
         as_of: 0,
@@ -69,6 +69,20 @@ fn sink(session: &SessionView<'_>, new: Connector, create: &CreateSink) -> Resul
     let depends_on = [from.id, connection].into_iter().chain(registry).collect();
     let item = connector_item(session, new, ItemKind::Sink(Box::new(sink)), depends_on)?;
     Ok(Plan::Ddl(DdlPlan::CreateSink(Box::new(item))))
+}
+
+fn sent_columns(from: &Item) -> Result<Vec<Column>, SqlError> {
+    if !time_columns(from)?.is_empty() {
+        return Err(SqlError::unsupported(
+            "a sink from a view with now() as a column",
+            "Send a materialized view of its other columns.",
+        ));
+    }
+    let columns = from.columns().unwrap_or_default().iter();
+    Ok(columns
+        .filter(|column| !column.is_dropped())
+        .cloned()
+        .collect())
 }
 
 /// A relation whose history can be kept.
@@ -137,6 +151,44 @@ fn key_of(create: &CreateSink, from: &Item, sent: &[Column]) -> Result<Vec<usize
     }
 }
 
+fn mirror_table(catalog: &Catalog, create: &CreateSink) -> Result<MirrorTable, SqlError> {
+    if catalog.level < Level(3) {
+        return Err(SqlError::needs_upgrade("a sink to PostgreSQL"));
+    }
+    if create.envelope != Envelope::Upsert || !has_snapshot(&create.with)? {
+        return Err(SqlError::unsupported(
+            "a sink to PostgreSQL with ENVELOPE DEBEZIUM or without a snapshot",
+            "Its table has the current rows of the relation. Sinks to HTTP and Kafka send changes.",
+        ));
+    }
+    let (mut names, mut replaces_rows) = (vec![], false);
+    for option in &create.options {
+        match option.name.as_str() {
+            "table" => names = split_name(text(option))?,
+            "replace rows" => {
+                replaces_rows = option.as_bool().ok_or_else(|| {
+                    SqlError::new(
+                        SqlState::SYNTAX_ERROR,
+                        "REPLACE ROWS requires a Boolean value",
+                    )
+                })?
+            }
+            _ => return Err(unknown_option("POSTGRES", option, "TABLE and REPLACE ROWS")),
+        }
+    }
+    let (Some(name), schema, None) = (names.pop(), names.pop(), names.pop()) else {
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "the option TABLE 'schema.name' is required",
+        ));
+    };
+    Ok(MirrorTable {
+        schema: schema.unwrap_or_else(|| "public".to_owned()),
+        name,
+        replaces_rows,
+    })
+}
+
 fn topic(options: &[WithOption]) -> Result<Topic, SqlError> {
     let mut topic = Topic {
         name: topic_name(options)?,
@@ -188,25 +240,24 @@ pub(crate) fn sink_sql(catalog: &Catalog, sink: &Sink) -> String {
     let from = from.map_or_else(String::new, |from| {
         qualified(catalog, from.schema, &from.name)
     });
-    let Topic {
-        name,
-        partitions,
-        replication_factor,
-        compression,
-    } = &sink.topic;
-    let mut options = vec![format!("TOPIC {}", literal(name))];
-    options.extend(partitions.map(|n| format!("TOPIC PARTITION COUNT {n}")));
-    options.extend(replication_factor.map(|n| format!("TOPIC REPLICATION FACTOR {n}")));
-    options.extend(
-        compression
-            .iter()
-            .map(|name| format!("COMPRESSION TYPE '{name}'")),
-    );
+
     let connection = external_sql(catalog, sink.connection);
-    let mut sql = format!(
-        "{from} INTO KAFKA CONNECTION {connection} ({})",
-        options.join(", ")
-    );
+    let mut sql = match sink.kind() {
+        SinkKind::Kafka => format!(
+            "{from} INTO KAFKA CONNECTION {connection} ({})",
+            topic_sql(&sink.topic)
+        ),
+        SinkKind::Http => format!("{from} INTO HTTP CONNECTION {connection}"),
+        SinkKind::Postgres(MirrorTable {
+            schema,
+            name,
+            replaces_rows,
+        }) => {
+            let table = literal(&format!("{}.{}", quote(schema), quote(name)));
+            let replace = if *replaces_rows { ", REPLACE ROWS" } else { "" };
+            format!("{from} INTO POSTGRES CONNECTION {connection} (TABLE {table}{replace})")
+        }
+    };
     let key: Vec<String> = sink
         .encoding
         .key
@@ -217,6 +268,7 @@ pub(crate) fn sink_sql(catalog: &Catalog, sink: &Sink) -> String {
         sql += &format!(" KEY ({}) NOT ENFORCED", key.join(", "));
     }
     sql += &match sink.registry {
+        None if matches!(sink.kind(), SinkKind::Postgres(_)) => String::new(),
         None => " FORMAT JSON".to_owned(),
         Some(id) => format!(
             " FORMAT AVRO USING CONFLUENT SCHEMA REGISTRY CONNECTION {}",
@@ -232,4 +284,22 @@ pub(crate) fn sink_sql(catalog: &Catalog, sink: &Sink) -> String {
         sql += " WITH (SNAPSHOT = false)";
     }
     sql
+}
+
+fn topic_sql(topic: &Topic) -> String {
+    let Topic {
+        name,
+        partitions,
+        replication_factor,
+        compression,
+    } = topic;
+    let mut options = vec![format!("TOPIC {}", literal(name))];
+    options.extend(partitions.map(|n| format!("TOPIC PARTITION COUNT {n}")));
+    options.extend(replication_factor.map(|n| format!("TOPIC REPLICATION FACTOR {n}")));
+    options.extend(
+        compression
+            .iter()
+            .map(|name| format!("COMPRESSION TYPE '{name}'")),
+    );
+    options.join(", ")
 }

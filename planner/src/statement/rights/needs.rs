@@ -194,6 +194,10 @@ impl Needs {
         self.0.is_empty()
     }
 
+    pub fn relations(&self) -> impl Iterator<Item = GlobalId> {
+        self.iter().map(|need| need.relation)
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = &Need> {
         self.0.iter()
     }

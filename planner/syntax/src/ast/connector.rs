@@ -145,6 +145,7 @@ pub enum CheckValue {
 pub struct CreateSink {
     pub head: NewConnector,
     pub from: ObjectName,
+    pub into: catalog::external::System,
     pub connection: ObjectName,
     pub options: Vec<WithOption>,
     pub key: Vec<Ident>,

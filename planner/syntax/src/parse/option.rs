@@ -19,6 +19,8 @@ const PHRASES: &[&[&str]] = &[
     &["SSL", "CERTIFICATE", "AUTHORITY"],
     &["SSL", "CERTIFICATE"],
     &["SSL", "KEY"],
+    &["SIGNING", "KEY"],
+    &["REPLACE", "ROWS"],
     &["TEXT", "COLUMNS"],
     &["EXCLUDE", "COLUMNS"],
     &["UP", "TO"],

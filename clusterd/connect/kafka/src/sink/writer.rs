@@ -113,7 +113,7 @@ impl Writer {
     }
 
     /// Commits a batch and its progress in one transaction.
-    pub(super) fn write(&mut self, Batch { updates, upper }: Batch) -> Result<(), Failure> {
+    pub(super) fn write(&mut self, Batch { updates, upper, .. }: Batch) -> Result<(), Failure> {
         self.check_topic()?;
         self.producer.begin()?;
         let mut updates = updates.into_iter().peekable();

@@ -76,7 +76,7 @@ impl<'a> Progress<'a> {
 }
 
 /// How many offsets some table has not seen.
-fn behind(position: &Position, ends: &[i64]) -> u64 {
+pub(super) fn behind(position: &Position, ends: &[i64]) -> u64 {
     let next = position.least().into_iter().chain(std::iter::repeat(0));
     let gap = |(end, next): (&i64, i64)| u64::try_from(end - next).unwrap_or(0);
     ends.iter().zip(next).map(gap).fold(0, u64::saturating_add)

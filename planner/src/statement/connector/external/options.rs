@@ -73,12 +73,20 @@ const AWS: Options = &[
     ("endpoint", OptionKind::Url),
 ];
 
-const SYSTEMS: [System; 5] = [
+const HTTP: Options = &[
+    ("url", OptionKind::Text),
+    ("headers", OptionKind::Text),
+    ("signing key", OptionKind::Secret),
+    ("ssl certificate authority", OptionKind::Text),
+];
+
+const SYSTEMS: [System; 6] = [
     System::Postgres,
     System::MySql,
     System::Kafka,
     System::SchemaRegistry,
     System::Aws,
+    System::Http,
 ];
 
 fn options_of(system: System) -> impl Iterator<Item = &'static (&'static str, OptionKind)> {
@@ -88,6 +96,7 @@ fn options_of(system: System) -> impl Iterator<Item = &'static (&'static str, Op
         System::Kafka => &[KAFKA, CERTIFICATES],
         System::SchemaRegistry => &[REGISTRY, CERTIFICATES],
         System::Aws => &[AWS],
+        System::Http => &[HTTP],
     };
     lists.iter().copied().flatten()
 }
@@ -100,6 +109,7 @@ pub fn system_name(system: System) -> &'static str {
         System::Kafka => "kafka",
         System::SchemaRegistry => "confluent-schema-registry",
         System::Aws => "aws",
+        System::Http => "http",
     }
 }
 
@@ -208,7 +218,7 @@ pub(super) fn check_complete(connection: &Connection) -> Result<(), SqlError> {
         System::MySql => &["host", "user"],
         System::Kafka => return check_kafka(connection),
         System::SchemaRegistry if has("password") => &["url", "username"],
-        System::SchemaRegistry => &["url"],
+        System::SchemaRegistry | System::Http => &["url"],
         System::Aws => &["access key id", "secret access key"],
     };
     check_has(connection, required)

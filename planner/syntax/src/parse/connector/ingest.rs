@@ -57,7 +57,8 @@ const NOT_SUPPORTED: &[(&str, &[&str], &str, &str)] = &[
     ),
 ];
 const TUNNEL_HINT: &str = "Run a tunnel beside each node, and give its HOST and PORT.";
-const ICEBERG_HINT: &str = "Sinks write INTO KAFKA. COPY ... TO writes Parquet files.";
+const ICEBERG_HINT: &str =
+    "Sinks write INTO POSTGRES, HTTP and KAFKA. COPY ... TO writes Parquet files.";
 
 /// 0A000 in place of a syntax error, if the statement asks for one of these features.
 pub(crate) fn not_supported(statement: &[TokenWithSpan], error: SqlError) -> SqlError {

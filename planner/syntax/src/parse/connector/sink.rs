@@ -8,8 +8,10 @@ use crate::parse::connector::messages;
 use crate::parse::ddl::create;
 use crate::parse::option::parenthesized_options;
 use crate::parse::{Parse, StatementParser};
+use catalog::external::System;
 use catalog::topic::Envelope;
 use repr::{SqlError, SqlState};
+use sqlparser::ast::ObjectName;
 use sqlparser::tokenizer::Token;
 
 pub(crate) fn create_sink(parser: &mut StatementParser<'_>) -> Parse<Statement> {
@@ -18,9 +20,24 @@ pub(crate) fn create_sink(parser: &mut StatementParser<'_>) -> Parse<Statement> 
     let head = new_connector(parser)?;
     let from = parser.object_name()?;
     parser.expect("INTO")?;
-    parser.expect("KAFKA")?;
+    let systems = [
+        ("KAFKA", System::Kafka),
+        ("POSTGRES", System::Postgres),
+        ("HTTP", System::Http),
+    ];
+    let Some((_, into)) = systems.into_iter().find(|(word, _)| parser.accept(&[word])) else {
+        if parser.peek_words(&["MYSQL"]) {
+            return Err(unsupported_feature("a sink into MySQL")
+                .with_hint("Sinks write INTO POSTGRES, HTTP and KAFKA."));
+        }
+        return Err(parser.unexpected());
+    };
     let connection = connection_name(parser)?;
-    let options = parenthesized_options(parser)?;
+    let options = if into == System::Http {
+        vec![]
+    } else {
+        parenthesized_options(parser)?
+    };
     let mut key = vec![];
     if parser.accept(&["KEY"]) {
         parser.expect_token(&Token::LParen)?;
@@ -28,16 +45,7 @@ pub(crate) fn create_sink(parser: &mut StatementParser<'_>) -> Parse<Statement> 
         parser.expect_token(&Token::RParen)?;
     }
     let is_key_trusted = !key.is_empty() && parser.accept(&["NOT", "ENFORCED"]);
-    parser.expect("FORMAT")?;
-    let registry = if parser.accept(&["JSON"]) {
-        None
-    } else if parser.accept(&["AVRO"]) {
-        Some(messages::registry(parser)?)
-    } else {
-        return Err(
-            unsupported_feature("this FORMAT for a sink").with_hint("Sinks write JSON and AVRO.")
-        );
-    };
+    let registry = format_clause(parser, into)?;
     let Some(envelope @ (Envelope::Upsert | Envelope::Debezium)) = messages::envelope(parser)?
     else {
         return Err(SqlError::new(
@@ -49,6 +57,7 @@ pub(crate) fn create_sink(parser: &mut StatementParser<'_>) -> Parse<Statement> 
     Ok(Statement::CreateSink(Box::new(CreateSink {
         head,
         from,
+        into,
         connection,
         options,
         key,
@@ -57,4 +66,19 @@ pub(crate) fn create_sink(parser: &mut StatementParser<'_>) -> Parse<Statement> 
         envelope,
         with,
     })))
+}
+
+/// Returns the schema registry of FORMAT AVRO.
+fn format_clause(parser: &mut StatementParser<'_>, into: System) -> Parse<Option<ObjectName>> {
+    if into == System::Postgres && !parser.peek_words(&["FORMAT"]) {
+        return Ok(None);
+    }
+    parser.expect("FORMAT")?;
+    if into != System::Postgres && parser.accept(&["JSON"]) {
+        Ok(None)
+    } else if into == System::Kafka && parser.accept(&["AVRO"]) {
+        messages::registry(parser).map(Some)
+    } else {
+        Err(unsupported_feature("this FORMAT for a sink").with_hint("Sinks write JSON and AVRO to Kafka, and JSON to HTTP. Those to PostgreSQL have no FORMAT."))
+    }
 }

@@ -1,0 +1,183 @@
+//! Turns changes into a few statements, whose parameters are an array for each column.
+//!
+//! The changes are added up by key first, so their order does not matter:
+//!
+//! ```text
+//! -(1, a) +(2, a) -(2, b) +(3, b)     DELETE 1, UPDATE (2, a), INSERT (3, b)
+//! ```
+//!
+//! Keys are compared by their bytes, so 1.0 becomes 1.00 by a DELETE and a later INSERT. No index
+//! serves IS NOT DISTINCT FROM, so keys with NULLs in other places get other statements.
+
+use std::collections::BTreeMap;
+
+use bytes::{BufMut, BytesMut};
+use repr::format::{to_text, write_text};
+use repr::{Diff, FormatCtx, Row, SqlType};
+
+use super::SinkError;
+use super::table::TargetTable;
+
+/// The size of the rows of one statement. PostgreSQL unpacks its arrays in memory.
+const STATEMENT_BYTES: usize = 1 << 20;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Operation {
+    Delete,
+    Update,
+    Insert,
+}
+
+/// Rows that one statement writes.
+pub(super) struct RowGroup {
+    operation: Operation,
+    /// The columns of the key that are NULL.
+    nulls: Vec<usize>,
+    rows: Vec<Row>,
+    bytes: usize,
+}
+
+/// The groups in the order in which they have to be written.
+pub(super) fn group(
+    table: &TargetTable<'_>,
+    updates: impl Iterator<Item = (Row, Diff)>,
+) -> Result<Vec<RowGroup>, SinkError> {
+    let mut keyed = Vec::from_iter(updates.map(|(row, diff)| {
+        (
+            Row::pack(table.key().iter().map(|at| row.column(*at))),
+            row,
+            diff,
+        )
+    }));
+    keyed.sort_unstable();
+    keyed.dedup_by(|next, kept| {
+        let is_same = next.1 == kept.1;
+        if is_same {
+            kept.2 = kept.2.saturating_add(next.2);
+        }
+        is_same
+    });
+    keyed.retain(|(.., diff)| *diff != 0);
+    let mut groups: BTreeMap<_, Vec<RowGroup>> = BTreeMap::new();
+    let mut add = |operation, row: &mut Row| {
+        let row = std::mem::replace(row, Row::empty());
+        let nulls = Vec::from_iter(
+            table
+                .key()
+                .iter()
+                .copied()
+                .filter(|at| row.column(*at).is_null()),
+        );
+        let alike = groups.entry((operation, nulls.clone())).or_default();
+        match alike
+            .last_mut()
+            .filter(|group| group.bytes < STATEMENT_BYTES)
+        {
+            Some(group) => {
+                group.bytes += row.byte_len();
+                group.rows.push(row);
+            }
+            None => alike.push(RowGroup {
+                operation,
+                nulls,
+                bytes: row.byte_len(),
+                rows: vec![row],
+            }),
+        }
+    };
+    for of_key in keyed.chunk_by_mut(|a, b| a.0 == b.0) {
+        match of_key {
+            [(_, old, -1)] => add(Operation::Delete, old),
+            [(_, new, 1)] => add(Operation::Insert, new),
+            [(_, old, -1), (_, new, 1)] | [(_, new, 1), (_, old, -1)] => {
+                if table.reinserts() {
+                    add(Operation::Delete, old);
+                    add(Operation::Insert, new);
+                } else {
+                    add(Operation::Update, new);
+                }
+            }
+            several => return Err(not_unique(table, &several[0].1)),
+        }
+    }
+    Ok(groups.into_values().flatten().collect())
+}
+
+pub(super) fn not_unique(table: &TargetTable<'_>, row: &Row) -> SinkError {
+    let value = |at: usize, _| match row.column(at) {
+        datum if datum.is_null() => "null".to_owned(),
+        datum => to_text(&table.columns()[at].ty, datum, &FormatCtx::default()),
+    };
+    let problem = format!(
+        "cannot have several rows with the key ({})",
+        table.list(table.key(), ", ", value)
+    );
+    SinkError::unfit(
+        problem,
+        "The sink goes on when the key is unique in its relation.",
+    )
+}
+
+impl RowGroup {
+    pub fn row_count(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// The statement and its parameters.
+    pub fn statement(&self, table: &TargetTable<'_>) -> (String, Vec<BytesMut>) {
+        let sent = if self.operation == Operation::Delete {
+            table.key().to_vec()
+        } else {
+            table.all_columns()
+        };
+        let params = Vec::from_iter((1..=sent.len()).map(|number| format!("${number}")));
+        let (name, names) = (table.name(), table.names(&sent));
+        let from = format!("unnest({}) s ({names})", params.join(", "));
+        let value = |at, name: &str| format!("s.{name}::{}", table.type_name(at));
+        let same_key = table.list(table.key(), " and ", |at, name| {
+            if self.nulls.contains(&at) {
+                format!("t.{name} is null")
+            } else {
+                format!("t.{name} = {}", value(at, &name))
+            }
+        });
+        let sql = match self.operation {
+            Operation::Delete => format!("delete from {name} t using {from} where {same_key}"),
+            Operation::Update => {
+                let set = table.list(&table.value_columns(), ", ", |at, name| {
+                    format!("{name} = {}", value(at, &name))
+                });
+                format!("update {name} t set {set} from {from} where {same_key}")
+            }
+            Operation::Insert => {
+                let values = table.list(&sent, ", ", |at, name| value(at, &name));
+                format!("insert into {name} ({names}) select {values} from {from}")
+            }
+        };
+        (sql, self.arrays(table, &sent))
+    }
+
+    /// The binary form of a `text[]` for each of these columns.
+    fn arrays(&self, table: &TargetTable<'_>, columns: &[usize]) -> Vec<BytesMut> {
+        // One dimension, maybe NULLs, the type of the elements, the length, and the lower bound.
+        let header = [1, 1, SqlType::Text.oid(), self.rows.len() as u32, 1].map(u32::to_be_bytes);
+        let mut arrays = vec![BytesMut::from(header.as_flattened()); columns.len()];
+        let (format, mut datums, mut text) = (FormatCtx::default(), vec![], String::new());
+        for row in &self.rows {
+            datums.clear();
+            datums.extend(row.iter());
+            for (array, at) in arrays.iter_mut().zip(columns) {
+                if datums[*at].is_null() {
+                    array.put_i32(-1);
+                } else {
+                    text.clear();
+                    write_text(&table.columns()[*at].ty, datums[*at], &format, &mut text)
+                        .expect("a string takes everything");
+                    array.put_u32(text.len() as u32);
+                    array.put_slice(text.as_bytes());
+                }
+            }
+        }
+        arrays
+    }
+}

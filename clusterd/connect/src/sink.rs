@@ -1,0 +1,202 @@
+//! The loop that all sinks share: it gathers changes, has them written, and reports the progress.
+//!
+//! A kind of sink first finds out how far it has come, and then calls [`deliver`] with its
+//! [`SinkWriter`]. Any error ends that call, and the runner begins again.
+
+use std::time::Duration;
+
+use futures::FutureExt;
+use host::{BoxFuture, Instant};
+use repr::{Diff, Row, Timestamp};
+
+use crate::{Claim, Failure, FollowOutcome, Run, State};
+
+/// How often the database hears of progress, at most. Each time costs an entry of its log.
+const REPORT_PERIOD: Duration = Duration::from_secs(1);
+/// How often the progress moves without changes, so that the database can forget history.
+const IDLE_PERIOD: Duration = Duration::from_secs(10);
+/// A write takes no further batches once it has this many bytes of rows, or this many batches.
+const WRITE_BYTES: usize = 4 << 20;
+const WRITE_BATCHES_MAX: usize = 1000;
+
+/// Where the changes of a sink come from.
+pub trait SinkInput: Send + Sync {
+    /// The `upper` of any batch may become a later start. So no batch may come before the one with
+    /// the snapshot, unless its `upper` is zero.
+    fn changes(&self, start: FeedStart) -> BoxFuture<'_, Result<Box<dyn Changes>, Failure>>;
+}
+
+/// The changes that a sink wants.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct FeedStart {
+    /// The first time. 0: the sink's beginning, with its snapshot if it has one.
+    pub from: Timestamp,
+    /// The first write has to end at this time, because it repeats an interrupted one.
+    pub repeat_until: Option<Timestamp>,
+    /// The sink keeps the current rows, and not their history. So a snapshot may come in pieces,
+    /// and a new one may replace changes that cannot be read.
+    pub is_mirror: bool,
+}
+
+impl FeedStart {
+    pub fn at(from: Option<Timestamp>) -> FeedStart {
+        FeedStart {
+            from: from.unwrap_or(0),
+            ..FeedStart::default()
+        }
+    }
+}
+
+/// The changes of a relation, as they happen.
+pub trait Changes: Send {
+    /// Cancel-safe. A batch comes about once a second, also without updates.
+    fn next(&mut self) -> BoxFuture<'_, Result<Batch, Failure>>;
+}
+
+/// Whole timestamps, or a piece of a mirror's snapshot, whose `upper` is 0 unless it is the last.
+#[derive(Clone, Debug, Default)]
+pub struct Batch {
+    /// With ascending times: all that are before `upper` and were not in an earlier batch.
+    pub updates: Vec<(Timestamp, Row, Diff)>,
+    pub upper: Timestamp,
+    /// The updates begin with an empty relation, so all earlier ones are void.
+    pub begins_snapshot: bool,
+    pub end: BatchEnd,
+}
+
+/// Whether the next batch belongs into the same write.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum BatchEnd {
+    /// If it has arrived, and there is room.
+    #[default]
+    Open,
+    /// If there is room. It is on its way.
+    MoreFollows,
+    /// Always.
+    Incomplete,
+    /// Never.
+    Closed,
+}
+
+impl Batch {
+    fn bytes(&self) -> usize {
+        self.updates.iter().map(|(_, row, _)| row.byte_len()).sum()
+    }
+}
+
+/// Writes changes to one kind of system.
+pub trait SinkWriter: Send {
+    /// A writer that commits positions of its own keeps `claim` equal to them.
+    fn write<'a>(
+        &'a mut self,
+        batch: Batch,
+        claim: &'a mut Claim,
+    ) -> BoxFuture<'a, Result<WriteOutcome, Failure>>;
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum WriteOutcome {
+    /// The other system has all changes before the batch's `upper`.
+    Committed,
+    /// A copy of a snapshot waits for further pieces.
+    Copying,
+}
+
+/// Writes changes until something fails.
+pub async fn deliver(
+    run: Run<'_>,
+    claim: &mut Claim,
+    feed: &dyn SinkInput,
+    start: FeedStart,
+    writer: &mut dyn SinkWriter,
+) -> Result<FollowOutcome, Failure> {
+    let mut changes = feed.changes(start).await?;
+    // The other system has all changes before this time.
+    let mut upper = start.from;
+    let (mut written_at, mut reported_at) = (None, None);
+    let is_due = |last: Option<Instant>, period| {
+        last.is_none_or(|last| run.clock.now().since(last) >= period)
+    };
+    loop {
+        let (batch, bytes, stop) = gather(&mut *changes).await?;
+        let is_in_range = |(time, ..): &(Timestamp, Row, Diff)| (upper..batch.upper).contains(time);
+        assert!(
+            start.is_mirror || batch.updates.iter().all(is_in_range),
+            "each change once"
+        );
+        let (rows, reached) = (batch.updates.len() as u64, batch.upper);
+        let mut outcome = WriteOutcome::Committed;
+        if rows > 0 || batch.begins_snapshot || reached > upper && is_due(written_at, IDLE_PERIOD) {
+            show_waiting(run, &batch, bytes);
+            outcome = writer.write(batch, claim).await?;
+            (upper, written_at) = match outcome {
+                WriteOutcome::Committed => (reached, Some(run.clock.now())),
+                WriteOutcome::Copying => (0, None),
+            };
+        }
+        run.status.send_modify(|status| {
+            // An error stays until a transaction has worked.
+            if written_at.is_some() || status.error.is_none() {
+                match outcome {
+                    WriteOutcome::Committed => {
+                        status.enter(State::Streaming);
+                        (status.lag_bytes, status.behind_since_us) = (0, None);
+                    }
+                    WriteOutcome::Copying => status.enter(State::Copying),
+                }
+            }
+            status.rows += rows;
+            status.bytes += bytes as u64;
+        });
+        // The retained history must never grow backwards, as it would after a restore of the other system.
+        let reported = claim
+            .position
+            .as_ref()
+            .and_then(|position| position.parse().ok());
+        if upper > reported.unwrap_or(0) && is_due(reported_at, REPORT_PERIOD) {
+            run.target.commit(vec![], upper.to_string(), vec![]).await?;
+            claim.position = Some(upper.to_string());
+            reported_at = Some(run.clock.now());
+        }
+        stop?;
+    }
+}
+
+/// The next batch and those that belong with it, as one. Also the bytes of its rows, and an error
+/// that came after it.
+async fn gather(changes: &mut dyn Changes) -> Result<(Batch, usize, Result<(), Failure>), Failure> {
+    let mut all = changes.next().await?;
+    let mut bytes = all.bytes();
+    for count in 1.. {
+        let next = match all.end {
+            BatchEnd::Incomplete => Some(Ok(changes.next().await?)),
+            BatchEnd::MoreFollows if bytes < WRITE_BYTES => Some(changes.next().await),
+            BatchEnd::Open if bytes < WRITE_BYTES && count < WRITE_BATCHES_MAX => {
+                changes.next().now_or_never()
+            }
+            BatchEnd::MoreFollows | BatchEnd::Open | BatchEnd::Closed => None,
+        };
+        match next {
+            None => break,
+            Some(Err(failure)) => return Ok((all, bytes, Err(failure))),
+            Some(Ok(batch)) if batch.begins_snapshot => (bytes, all) = (batch.bytes(), batch),
+            Some(Ok(batch)) => {
+                bytes += batch.bytes();
+                all.updates.extend(batch.updates);
+                (all.upper, all.end) = (all.upper.max(batch.upper), batch.end);
+            }
+        }
+    }
+    Ok((all, bytes, Ok(())))
+}
+
+/// Shows a batch as lag, if it is older than a second.
+fn show_waiting(run: Run<'_>, batch: &Batch, bytes: usize) {
+    let second_ago = run.clock.wall_us().saturating_sub(1_000_000);
+    let oldest = batch.updates.first().map(|(time, ..)| *time);
+    run.status.send_modify(|status| {
+        status.lag_bytes = bytes as u64;
+        let since = oldest.filter(|time| *time < second_ago);
+        status.behind_since_us = status.behind_since_us.or(since);
+    });
+}
