@@ -260,7 +260,9 @@ impl Runner {
                     .into_iter()
                     .for_each(|item| self.update(item, out));
             }
-            Plan::Ddl(DdlPlan::AlterSchema { schema, updates }) => {
+            Plan::Ddl(DdlPlan::AlterSchema {
+                schema, updates, ..
+            }) => {
                 writeln!(out, "schema {}", schema.name).expect("a string");
                 self.catalog.schemas.insert(schema.id, Arc::new(schema));
                 updates.into_iter().for_each(|item| self.update(item, out));

@@ -224,18 +224,30 @@ fn active_nodes(state: &State, placement: &BTreeSet<NodeId>) -> usize {
 pub(super) fn rename(
     catalog: &Catalog,
     id: ClusterId,
+    swapped: Option<ClusterId>,
     name: &str,
     updates: &[Item],
 ) -> Result<Vec<CatalogOp>> {
-    let renamed = Cluster {
-        name: name.to_owned(),
-        ..Cluster::clone(cluster(catalog, id)?)
+    let named = |id, name: &str| {
+        cluster(catalog, id).map(|old| {
+            CatalogOp::UpdateCluster(Cluster {
+                name: name.to_owned(),
+                ..Cluster::clone(old)
+            })
+        })
     };
+    let mut ops = match swapped {
+        Some(other) => vec![
+            named(id, crate::NAME_DURING_SWAP)?,
+            named(other, &cluster(catalog, id)?.name)?,
+        ],
+        None => vec![],
+    };
+    ops.push(named(id, name)?);
     let items = updates.iter();
     let items = items.map(|item| CatalogOp::UpdateItem(Arc::new(item.clone())));
-    Ok(std::iter::once(CatalogOp::UpdateCluster(renamed))
-        .chain(items)
-        .collect())
+    ops.extend(items);
+    Ok(ops)
 }
 
 fn cluster(catalog: &Catalog, id: ClusterId) -> Result<&Arc<Cluster>> {

@@ -120,9 +120,11 @@ pub(crate) async fn create_sink(
         attempt.adapter.upstream_context(attempt.txn.view(point).0),
         item.sink().ok_or_else(SqlError::conflict)?,
     );
+    let exists = outside.state.catalog().item(item.id).is_some();
     match sink.kind() {
         SinkKind::Postgres(table) => {
-            let table = connector_config::postgres::sink_table(outside, item.id, sink, table)?;
+            let mut table = connector_config::postgres::sink_table(outside, item.id, sink, table)?;
+            table.replaces_rows |= exists;
             await_upstream(
                 attempt.cancel,
                 postgres::check_sink(outside, &table, &attempt.adapter.host.clock),
@@ -138,12 +140,13 @@ pub(crate) async fn create_sink(
         #[cfg(not(feature = "kafka"))]
         SinkKind::Kafka => return Err(connector_config::not_built("Kafka")),
     }
-    add_upstream_ops(
-        attempt,
-        vec![CatalogOp::CreateItem(Arc::new(item.clone()))],
-        point,
-        "CREATE SINK",
-    )
+    let item = Arc::new(item.clone());
+    let (op, tag) = if exists {
+        (CatalogOp::UpdateItem(item), "ALTER SINK")
+    } else {
+        (CatalogOp::CreateItem(item), "CREATE SINK")
+    };
+    add_upstream_ops(attempt, vec![op], point, tag)
 }
 
 /// Adds operations that depend on the answers of another system to the transaction.

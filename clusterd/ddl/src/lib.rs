@@ -74,6 +74,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use syntax::ast::ObjectKind;
 
+/// A swap is three renames in one transaction. No client can write this name.
+const NAME_DURING_SWAP: &str = "\0swap";
+
 /// Runs a statement about objects of the catalog.
 ///
 /// The future is boxed here, so that its code is generated in this crate and not in that of
@@ -109,10 +112,14 @@ async fn run_locked(
         DdlPlan::CreateTableFromPrepared { create, name, args } => {
             create_table_from_prepared(attempt, create, name, args, params, point).await
         }
-        DdlPlan::CreateRetaining { create, for_us } => {
+        DdlPlan::CreateRetaining {
+            create,
+            for_us,
+            ttl,
+        } => {
             let first = attempt.txn.catalog_ops().len();
             let output = run_ddl(attempt, create, params, point).await?;
-            retain_created(attempt, first, *for_us, point)?;
+            retain_created(attempt, first, *for_us, ttl.as_ref(), point)?;
             Ok(output)
         }
         DdlPlan::CreateSink(sink) => Ok(Box::pin(create_sink(attempt, sink, point)).await?),
@@ -384,9 +391,12 @@ fn catalog_ops(
         DdlPlan::AlterCluster(alter) => {
             cluster::alter_cluster(attempt.adapter, attempt.messages, alter, catalog)
         }
-        DdlPlan::RenameCluster { id, name, updates } => {
-            cluster::rename(catalog, *id, name, updates)
-        }
+        DdlPlan::RenameCluster {
+            id,
+            swapped,
+            name,
+            updates,
+        } => cluster::rename(catalog, *id, *swapped, name, updates),
         DdlPlan::Drop(drop) => {
             attempt.messages.planner_notices(&drop.notices);
             // As in PostgreSQL.
@@ -406,11 +416,23 @@ fn catalog_ops(
             ))?);
             Ok(ops)
         }
-        DdlPlan::AlterSchema { schema, updates } => {
+        DdlPlan::AlterSchema {
+            schema,
+            swapped,
+            updates,
+        } => {
             check_level(catalog, "ALTER SCHEMA")?;
-            let schema = CatalogOp::UpdateSchema(schema.clone());
+            let aside = swapped.as_ref().map(|_| Schema {
+                name: NAME_DURING_SWAP.to_owned(),
+                ..schema.clone()
+            });
+            let schemas = aside
+                .into_iter()
+                .chain(swapped.clone())
+                .chain([schema.clone()]);
             let updates = updates.iter().cloned().map(Arc::new);
-            Ok(std::iter::once(schema)
+            Ok(schemas
+                .map(CatalogOp::UpdateSchema)
                 .chain(updates.map(CatalogOp::UpdateItem))
                 .collect())
         }

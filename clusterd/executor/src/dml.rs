@@ -15,7 +15,7 @@ use crate::transaction::claims::WriteKind;
 use crate::transaction::claims::claim_table;
 use crate::transaction::legacy_locks::lock_changed_rows;
 use crate::transaction::scratch;
-use catalog::{Catalog, Item, ItemKind};
+use catalog::{Catalog, Item};
 use large::{delete_all, written_rows};
 use merge::merge_rows;
 use planner::plans::CheckedRows;
@@ -67,7 +67,7 @@ pub async fn dml(
     attempt.txn.begin_writing();
     let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
     let item = catalog.item(dml.table).ok_or(Failure::CatalogMoved)?;
-    let ItemKind::Table(table) = &item.kind else {
+    let Some(table) = item.as_table() else {
         return Err(SqlError::new(
             SqlState::WRONG_OBJECT_TYPE,
             format!("\"{}\" is not a table", item.name),

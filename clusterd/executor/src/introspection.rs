@@ -33,7 +33,9 @@ use system_catalog::BuiltinCtx;
 use system_catalog::table::Table;
 
 /// Relations that [show activity](shows_activity), besides statistics and statuses.
-const ACTIVITY_RELATIONS: [&str; 20] = [
+const ACTIVITY_RELATIONS: [&str; 22] = [
+    "mz_wallclock_global_lag",
+    "mz_cluster_replica_status_history",
     "mz_pooled_replicas",
     "mz_view_errors",
     "pg_locks",
@@ -137,6 +139,9 @@ fn node_rows(
         "mz_metrics_history" => metrics::history(attempt.reports(), &mut table),
         "mz_node_round_trips" => metrics::round_trips(attempt.reports(), &mut table),
         "mz_object_lag" => metrics::object_lag(attempt, &view.state, &mut table),
+        "mz_wallclock_global_lag" => metrics::lag_intervals(attempt, &view.state, &mut table),
+        "mz_cluster_replica_status_history" => node::process_statuses(attempt.adapter, &mut table),
+        "mz_expiry_statuses" => storage::expiry(attempt, catalog, &mut table),
         "pg_prepared_statements" => attempt.statements().list(&mut table),
         "pg_cursors" => attempt.cursors().list(&mut table),
         "pg_timezone_names" => time_zones::names(attempt.adapter.now(), &mut table),

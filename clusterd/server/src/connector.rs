@@ -25,7 +25,7 @@ use node::env::RUNNER_SESSIONS_FROM;
 use order::Order;
 use report::Report;
 use repr::error::Result;
-use repr::{GlobalId, Level};
+use repr::{GlobalId, Level, Timestamp};
 use session::adapter::Adapter;
 use state::State;
 use std::collections::BTreeMap;
@@ -68,8 +68,9 @@ struct RunnerSpec {
     externals: Vec<Arc<External>>,
     /// For a source whose position depends on it.
     level: Option<Level>,
-    /// For a sink to PostgreSQL: its relation, and the sources that must not follow its table.
-    related: Vec<GlobalId>,
+    /// For a sink to PostgreSQL: its `as_of`, which SET FROM changes, and the sources that must not
+    /// follow its table.
+    mirror: Option<(Timestamp, Vec<GlobalId>)>,
 }
 
 impl RunnerSpec {
@@ -107,12 +108,7 @@ impl RunnerSpec {
             .sources()
             .filter(|source| matches!(source.origin(), Some(Origin::Postgres(_))));
         Some(RunnerSpec {
-            related: mirror.map_or(vec![], |sink| {
-                followers
-                    .map(|source| source.id)
-                    .chain([sink.from])
-                    .collect()
-            }),
+            mirror: mirror.map(|sink| (sink.as_of, followers.map(|source| source.id).collect())),
             order,
             name: format!("{}.{}.{}", database.name, schema.name, item.name),
             copies: connector_config::copies(catalog, item.id),

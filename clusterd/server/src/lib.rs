@@ -52,6 +52,7 @@ mod certificate;
 pub mod connector;
 mod descriptors;
 mod environment;
+mod expiry;
 pub mod generator;
 mod join;
 mod listeners;
@@ -299,6 +300,7 @@ impl Server {
             "connectors",
             Box::pin(crate::connector::run(Arc::clone(&adapter))),
         );
+        spawn("expiry", Box::pin(crate::expiry::run(Arc::clone(&adapter))));
         let refused = session::login::refused::run_reporter(Arc::clone(&adapter));
         spawn("refused-logins", Box::pin(refused));
         let follow_roles = session::login::follow_roles(Arc::clone(&adapter));

@@ -12,6 +12,7 @@ pub mod statements;
 use crate::adapter::Adapter;
 use events::{EventDetector, EventLog};
 use history::{SampleLog, Sampler};
+use protocol::monitoring::ExpiryReport;
 use repr::Timestamp;
 use statements::StatementTable;
 use std::sync::Arc;
@@ -31,9 +32,14 @@ pub struct Monitor {
     history: SampleLog,
     events: EventLog,
     settled: AtomicU64,
+    expiry: parking_lot::Mutex<Vec<ExpiryReport>>,
 }
 
 impl Monitor {
+    pub fn set_expiry(&self, reports: Vec<ExpiryReport>) {
+        *self.expiry.lock() = reports;
+    }
+
     /// A timestamp that every dataflow has passed unless it lags.
     pub fn settled(&self) -> Timestamp {
         self.settled.load(Relaxed)

@@ -69,7 +69,7 @@ pub(super) fn acl_of_schema<'a>(
     list(catalog, &grants, arena)
 }
 
-fn list<'a>(catalog: &Catalog, grants: &[Grant], arena: &'a RowArena) -> Datum<'a> {
+pub(super) fn list<'a>(catalog: &Catalog, grants: &[Grant], arena: &'a RowArena) -> Datum<'a> {
     let items = items(catalog, grants).into_iter();
     array(
         items.map(|item| Datum::String(arena.push_string(item))),

@@ -10,6 +10,7 @@ use catalog::rules::{Part, Rule};
 use catalog::{Identity, ItemKind, Subject, is_dropped};
 use planner::builtin::types::storage;
 use planner::statement::ddl::index::index_column_names;
+use planner::statement::ddl::ttl::ttl_options;
 use planner::statement::definition::declared::{collation_of, index_form, parameters_of};
 use planner::statement::definition::shown::shown_expr;
 use planner::statement::definition::stored::origins_of_query;
@@ -43,7 +44,18 @@ pub(super) fn pg_class(ctx: &BuiltinCtx<'_>, table: &mut Table) {
         };
         let on = Subject::Item(GlobalId(object.oid.into()));
         let security = ctx.catalog.security_of(GlobalId(object.oid.into()));
-        let mut options = Vec::from_iter(parameters_of(rules, part).iter().map(String::as_str));
+        let ttl = ctx
+            .catalog
+            .item(GlobalId(object.oid.into()))
+            .into_iter()
+            .flat_map(|item| ttl_options(ctx.catalog, item));
+        let ttl = Vec::from_iter(ttl.map(|(name, value)| format!("{name}={value}")));
+        let mut options = Vec::from_iter(
+            parameters_of(rules, part)
+                .iter()
+                .chain(&ttl)
+                .map(String::as_str),
+        );
         if matches!(kind, "v" | "m") {
             options.extend(security.view_options());
         }

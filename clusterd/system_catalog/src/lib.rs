@@ -17,6 +17,7 @@ mod class_view;
 mod comment;
 mod constraint;
 mod constraint_views;
+mod deployment;
 pub mod environment;
 mod extension;
 pub mod functions;
@@ -102,6 +103,13 @@ pub fn rows(id: GlobalId, ctx: &BuiltinCtx<'_>) -> Option<Vec<Row>> {
     match (relation.schema, relation.name) {
         (PG_CATALOG, name) if of_session(name) => return None,
         (MZ_CATALOG, "mz_frontiers" | "mz_cluster_replica_sizes") => return None,
+        (MZ_INTERNAL, "mz_cluster_schedules") => deployment::schedules(ctx, &mut table),
+        (MZ_INTERNAL, "mz_show_default_privileges") => {
+            deployment::default_privileges(ctx, &mut table)
+        }
+        (MZ_INTERNAL, "mz_show_my_database_privileges") => {
+            deployment::database_privileges(ctx, &mut table)
+        }
         (MZ_INTERNAL, "mz_comments") => mz_relations::comments(ctx, &mut table),
         (MZ_INTERNAL, name) if name.starts_with(planner::builtin::terraform::PREFIX) => {
             terraform::fill(name, ctx, &mut table);

@@ -48,7 +48,22 @@ fn clusters(ctx: &BuiltinCtx<'_>, table: &mut Table) {
         let processes = ctx.catalog.processes_of(cluster.id);
         let placement = ctx.catalog.allowed_nodes.get(&cluster.id);
         let placement = placement.map(|nodes| nodes.iter().map(|node| number(node.0)));
+        let on = catalog::Subject::Cluster(cluster.id);
         table.add(&[
+            ("managed", Datum::Bool(true)),
+            ("replication_factor", number(cluster.replicas.len() as u64)),
+            (
+                "owner_id",
+                Datum::Oid(oid(ctx
+                    .catalog
+                    .owner_of(&on)
+                    .unwrap_or(catalog::DEFAULT_ROLE)
+                    .0)),
+            ),
+            (
+                "privileges",
+                super::acl::list(ctx.catalog, &ctx.catalog.grants_on(&on), &arena),
+            ),
             ("id", number(cluster.id.0)),
             ("name", Datum::String(&cluster.name)),
             (

@@ -38,6 +38,15 @@ pub(super) fn schemas(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             ("id", Datum::Oid(id)),
             ("oid", Datum::Oid(id)),
             ("database_id", database),
+            (
+                "privileges",
+                super::acl::acl_of_schema(
+                    ctx.catalog,
+                    repr::SchemaId(id.into()),
+                    owner,
+                    &repr::RowArena::new(),
+                ),
+            ),
             ("name", Datum::String(name)),
             ("owner_id", Datum::Oid(owner)),
         ]);

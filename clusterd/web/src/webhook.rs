@@ -208,7 +208,7 @@ async fn try_deliver(
     }
     drop(state);
     let columns = source.columns().unwrap_or_default();
-    let rows = sender.compute(&body, || delivery.rows(webhook, columns))?;
+    let rows = sender.compute(&body, || delivery.rows(webhook, columns, adapter.now()))?;
     // A task of its own gives the session back even if the sender leaves.
     let (reply, answer) = oneshot::channel();
     let (webhooks, own, source) = (

@@ -32,6 +32,19 @@ pub enum MonitorCall {
     TransactionStarts,
     /// The answer is a list of [`ViewStorageReport`]. Older nodes refuse it.
     ViewStorage,
+    /// The answer is a list of [`ExpiryReport`], which is empty unless the node leads ENV. Older nodes refuse it.
+    Expiry,
+}
+
+/// The expiry of one table's rows, since this node has become ENV's leader.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ExpiryReport {
+    pub table: GlobalId,
+    pub rows_deleted: u64,
+    /// When the last pass over the expired rows has ended.
+    pub checked_at: Option<repr::PgTimestamp>,
+    /// Why that pass, or the current one, has left expired rows.
+    pub error: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

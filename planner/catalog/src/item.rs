@@ -5,6 +5,7 @@ use super::sink::SinkKind;
 use super::{Origin, Sequence, Sink, Source};
 use repr::{ClusterId, GlobalId, RoleId, SchemaId, ShardId, SqlType, Timestamp};
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 /// A named object in a schema. Its id never changes, is never reused, and is also its OID.
@@ -291,6 +292,28 @@ impl Item {
             ItemKind::Source(source) => Some(&source.origin),
             _ => None,
         }
+    }
+
+    /// The table that DELETE works on. A webhook counts as one without constraints.
+    pub fn as_table(&self) -> Option<Cow<'_, Table>> {
+        if let ItemKind::Table(table) = &self.kind {
+            return Some(Cow::Borrowed(table));
+        }
+        let ItemKind::Source(Source {
+            shard,
+            columns,
+            origin: Origin::Webhook(_),
+            ..
+        }) = &self.kind
+        else {
+            return None;
+        };
+        Some(Cow::Owned(Table {
+            shard: *shard,
+            columns: columns.clone(),
+            defaults: vec![],
+            keys: vec![],
+        }))
     }
 
     pub fn sink(&self) -> Option<&Sink> {

@@ -75,6 +75,30 @@ pub enum Attribute {
     Computed(Arc<ComputedIndex>),
     /// An index has an arrangement only while a maintained view reads that. From feature level 3 on.
     ArrangedOnDemand,
+    /// The rows of a table or a webhook expire. From feature level 3 on.
+    Ttl(Ttl),
+}
+
+/// A row is deleted so long after the time in its column.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ttl {
+    pub column: usize,
+    pub after_us: u64,
+}
+
+impl Ttl {
+    /// The columns by which expiry orders the rows. The table has an index on them, whose id is
+    /// the table's own. The primary key lets a batch end among rows of one time.
+    pub fn order(self, table: &crate::Item) -> Vec<usize> {
+        let primary = crate::item::keys_of(table)
+            .iter()
+            .filter(|key| key.kind.is_primary())
+            .flat_map(|key| &key.columns);
+        [self.column]
+            .into_iter()
+            .chain(primary.copied().filter(|column| *column != self.column))
+            .collect()
+    }
 }
 
 /// A CHECK constraint.
@@ -223,6 +247,28 @@ impl Rule {
         sql + 256
     }
 
+    pub fn as_ttl(&self) -> Option<Ttl> {
+        let Rule::Declared(DeclaredAttribute {
+            with: Attribute::Ttl(ttl),
+            ..
+        }) = self
+        else {
+            return None;
+        };
+        Some(*ttl)
+    }
+
+    pub fn as_upstream(&self) -> Option<&UpstreamTable> {
+        let Rule::Declared(DeclaredAttribute {
+            with: Attribute::Upstream(upstream),
+            ..
+        }) = self
+        else {
+            return None;
+        };
+        Some(upstream)
+    }
+
     pub fn as_foreign_key(&self) -> Option<&ForeignKey> {
         match self {
             Rule::ForeignKey(key) => Some(key),
@@ -272,13 +318,11 @@ impl Rules {
 
     /// Where the rows of a table come from, if a source writes it.
     pub fn upstream_of(&self, table: GlobalId) -> Option<&UpstreamTable> {
-        self.of(table).iter().find_map(|rule| match rule {
-            Rule::Declared(DeclaredAttribute {
-                with: Attribute::Upstream(upstream),
-                ..
-            }) => Some(upstream),
-            _ => None,
-        })
+        self.of(table).iter().find_map(Rule::as_upstream)
+    }
+
+    pub fn ttl_of(&self, table: GlobalId) -> Option<Ttl> {
+        self.of(table).iter().find_map(Rule::as_ttl)
     }
 
     /// Whether an index of a table was declared with `USING gin`.

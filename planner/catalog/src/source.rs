@@ -1,7 +1,7 @@
 //! Sources, and the tables that they write.
 
 use super::Column;
-use super::topic::{Decoding, Start};
+use super::topic::{Decoding, Envelope, Start};
 use super::webhook::Webhook;
 use repr::{ClusterId, GlobalId, ShardId};
 use serde::{Deserialize, Serialize};
@@ -110,6 +110,20 @@ pub enum TableOrigin {
     Generated(String),
     /// With a revision for each column. Used from feature level 2 on.
     PostgresWithRevisions(PostgresTable, Vec<PostgresRevision>),
+}
+
+impl TableOrigin {
+    /// Whether the source never looks at a row again, so that others may delete it.
+    pub fn is_append_only(&self) -> bool {
+        match self {
+            TableOrigin::Topic(table) => table.decoding.envelope == Envelope::None,
+            TableOrigin::Errors => true,
+            TableOrigin::Postgres(_)
+            | TableOrigin::MySql(_)
+            | TableOrigin::Generated(_)
+            | TableOrigin::PostgresWithRevisions(..) => false,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,9 +1,11 @@
 //! How HTTP requests become the rows of a source. From feature level 1 on.
 //!
 //! The columns of such a source are, in this order: the body, all headers if they are included,
-//! single headers, and with deduplication the delivery's id and the row's number in it.
+//! single headers, the time of the request if it is included, and with deduplication the delivery's
+//! id and the row's number in it.
 
-use repr::GlobalId;
+use super::Column;
+use repr::{GlobalId, SqlType};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -15,6 +17,13 @@ pub struct Webhook {
     /// The header that identifies a delivery. The last two columns are then a key.
     pub deduplicate_by: Option<String>,
     pub check: Option<Check>,
+}
+
+/// The column of a webhook with the time of the request. From feature level 3 on.
+pub fn timestamp_column(columns: &[Column]) -> Option<&Column> {
+    columns
+        .iter()
+        .find(|column| column.ty == SqlType::TimestampTz(None))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

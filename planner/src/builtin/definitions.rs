@@ -476,7 +476,8 @@ pub(super) const INFORMATION_SCHEMA: &str = "
 
 pub(super) const MZ_CATALOG: &str = "
 12201 r mz_clusters
-    id int8, name text, workers int4, memory_limit_bytes int8?, placement _int8?, processes int4, size text?
+    id int8, name text, workers int4, memory_limit_bytes int8?, placement _int8?, processes int4, size text?,
+    managed bool, replication_factor int8, owner_id oid, privileges _text
 12202 r mz_cluster_replicas
     id int8, cluster_id int8, name text, node_id int8?
 12203 r mz_objects
@@ -484,7 +485,7 @@ pub(super) const MZ_CATALOG: &str = "
 12212 r mz_databases since 2
     id oid, oid oid, name text, owner_id oid
 12213 r mz_schemas since 2
-    id oid, oid oid, database_id oid?, name text, owner_id oid
+    id oid, oid oid, database_id oid?, name text, owner_id oid, privileges _text?
 12214 r mz_roles since 2
     id oid, oid oid, name text
 12215 r mz_relations since 2
@@ -544,6 +545,18 @@ pub(super) const MZ_INTERNAL: &str = "
     replica_id int8, cluster_id int8, node_id int8, ready bool, hydrated bool?, dataflows int8?, hydrated_dataflows int8?, workers int8?, leaves bool
 12298 r mz_pooled_replicas since 3
     replica_id int8, size text
+12420 r mz_expiry_statuses since 3
+    id text, name text, ttl text, ttl_column text, rows_deleted int8, checked_at timestamptz?, error text?
+12421 r mz_cluster_schedules since 3
+    cluster_id int8, type text, refresh_hydration_time_estimate interval?
+12422 r mz_show_default_privileges since 3
+    object_owner text, database text, schema text?, object_type text, grantee text, privilege_type text
+12423 r mz_show_my_database_privileges since 3
+    grantor text, grantee text, name text, privilege_type text
+12424 r mz_cluster_replica_status_history since 3
+    replica_id int8, process_id int8, status text, reason text?, occurred_at timestamptz
+12425 r mz_wallclock_global_lag since 3
+    object_id text, lag interval?
 12260 r mz_hydration_statuses since 1
     object_id text, cluster_id int8, replica_id int8, hydrated bool, read_percent int4, bytes int8
 12267 r mz_cluster_replica_processes since 2

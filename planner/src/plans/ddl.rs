@@ -53,6 +53,8 @@ pub enum DdlPlan {
     /// `updates` are the items on the CLUSTER with their new texts.
     RenameCluster {
         id: ClusterId,
+        /// Another CLUSTER, which gets the old name.
+        swapped: Option<ClusterId>,
         name: String,
         updates: Vec<Item>,
     },
@@ -63,6 +65,8 @@ pub enum DdlPlan {
     /// `updates` are items with their new texts.
     AlterSchema {
         schema: Schema,
+        /// Another schema, which gets the old name.
+        swapped: Option<Schema>,
         updates: Vec<Item>,
     },
     AlterDatabase(Database),
@@ -77,10 +81,11 @@ pub enum DdlPlan {
         kind: ObjectKind,
         for_us: Option<u64>,
     },
-    /// Runs `create`, with RETAIN HISTORY on the new object.
+    /// Runs `create`, with RETAIN HISTORY or a TTL on the new object.
     CreateRetaining {
         create: Arc<DdlPlan>,
-        for_us: u64,
+        for_us: Option<u64>,
+        ttl: Option<crate::statement::ddl::ttl::TtlOptions>,
     },
     /// CASCADE has added the tables that refer to those that are named.
     Truncate {
@@ -114,6 +119,7 @@ pub enum DdlPlan {
     Role(Box<RolePlan>),
     External(Box<ExternalPlan>),
     Ingest(Box<IngestPlan>),
+    /// Also for ALTER SINK ... SET FROM, if the item exists.
     CreateSink(Box<Item>),
     ReplaceMaterializedView(Box<ReplacementPlan>),
 }
@@ -234,6 +240,8 @@ pub struct WaitUntilReady {
     pub timeout_us: Option<u64>,
     /// ON TIMEOUT 'ROLLBACK'
     pub rolls_back: bool,
+    /// The statement changes nothing, so a timeout is an error.
+    pub is_alone: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -17,5 +17,6 @@ pub mod sequence;
 pub mod table;
 pub(super) mod taken;
 pub(crate) mod temporary;
+pub mod ttl;
 pub(crate) mod types;
 pub(super) mod view;

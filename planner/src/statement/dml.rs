@@ -46,6 +46,7 @@ use random_defaults::RandomDefault;
 use repr::{Datum, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use returning::{returning, with_returning};
 use session_relations::TARGET_ROWS;
+use std::borrow::Cow;
 use std::rc::Rc;
 use std::sync::Arc;
 use subfield::{field_target, with_field};
@@ -63,7 +64,7 @@ use writable::ViewMapping;
 /// A table to be written.
 pub(crate) struct Target<'a> {
     pub item: &'a Arc<Item>,
-    pub table: &'a Table,
+    pub table: Cow<'a, Table>,
     pub desc: RelationDesc,
     /// Columns whose values are computed, not given.
     pub generated: Vec<usize>,
@@ -171,14 +172,25 @@ pub(super) fn target_of<'a>(
     name: &Name,
     verb: &str,
 ) -> Result<Target<'a>, SqlError> {
+    // Sources that only add rows let others delete them.
+    let removes_rows = verb == "delete from" && session.catalog.level >= repr::Level(3);
     match relation {
         Relation::Builtin(builtin) => {
             let message = format!("permission denied for table {}", builtin.name);
             Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).at(name.position))
         }
         Relation::Item(item) => match &item.kind {
-            ItemKind::Table(table) => {
-                check_not_upstream(session.catalog, item).map_err(|e| e.at(name.position))?;
+            ItemKind::Table(_) | ItemKind::Source(_)
+                if let Some(table) = item
+                    .as_table()
+                    .filter(|_| removes_rows || item.origin().is_none()) =>
+            {
+                let upstream = session.catalog.rules.upstream_of(item.id);
+                if !(removes_rows
+                    && upstream.is_some_and(|upstream| upstream.origin.is_append_only()))
+                {
+                    check_not_upstream(session.catalog, item).map_err(|e| e.at(name.position))?;
+                }
                 Ok(Target {
                     item,
                     table,
@@ -191,7 +203,8 @@ pub(super) fn target_of<'a>(
             ItemKind::View(view) if ["insert into", "update", "delete from"].contains(&verb) => {
                 writable::shown_table(session, item, view, verb).map_err(|e| e.at(name.position))
             }
-            ItemKind::View(_)
+            ItemKind::Table(_)
+            | ItemKind::View(_)
             | ItemKind::MaterializedView(_)
             | ItemKind::Source(_)
             | ItemKind::Sink(_)
@@ -559,7 +572,7 @@ pub(crate) fn update(
         let policies = TargetPolicies::new(planner, &target)?;
         let rows = lower_with_ctes(planner, policies.search(rows, Some(PolicyCommand::Update))?)?;
         let sequences = calls.map(|calls| calls.lower(&rows.types())).transpose()?;
-        let (item, table) = (target.item, target.table);
+        let (item, table) = (target.item, &*target.table);
         let write = WritePlan::Update(UpdatePlan {
             table: target.item.id,
             views: target.views(),
@@ -781,7 +794,7 @@ pub(super) fn delete(
         let hir =
             TargetPolicies::new(planner, &target)?.search(hir, Some(PolicyCommand::Delete))?;
         let rows = lower_with_ctes(planner, hir)?;
-        let (item, table) = (target.item, target.table);
+        let (item, table) = (target.item, &*target.table);
         let write = WritePlan::Delete(DeletePlan {
             table: target.item.id,
             views: target.views(),

@@ -475,10 +475,18 @@ impl<'a> Authorizer<'a> {
                 }
             }
             DdlPlan::AlterCluster(alter) => self.check_owner(Subject::Cluster(alter.id)),
-            DdlPlan::RenameCluster { id, .. } => self.check_owner(Subject::Cluster(*id)),
+            DdlPlan::RenameCluster { id, swapped, .. } => [id]
+                .into_iter()
+                .chain(swapped)
+                .try_for_each(|id| self.check_owner(Subject::Cluster(*id))),
             DdlPlan::Alter(alter) => self.check_alter(alter),
-            DdlPlan::AlterSchema { schema, .. } => {
-                self.check_owner(Subject::Schema(schema.id))?;
+            DdlPlan::AlterSchema {
+                schema, swapped, ..
+            } => {
+                [schema]
+                    .into_iter()
+                    .chain(swapped)
+                    .try_for_each(|schema| self.check_owner(Subject::Schema(schema.id)))?;
                 let old = self.catalog.schemas.get(&schema.id);
                 if old.is_none_or(|old| old.owner != schema.owner) {
                     self.check_member(schema.owner)?;

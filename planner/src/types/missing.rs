@@ -94,7 +94,7 @@ const RELATIONS: &str = include_str!("missing/relations.txt");
 /// How the names of whole families of such functions begin.
 const FAMILIES_OF_POSTGRES: &str = "brin_ gin_ pg_control_ pg_copy_ pg_create_ pg_current_wal_ pg_event_trigger_ pg_extension_ pg_get_wal_ pg_logical_ pg_ls_ pg_replication_ pg_stat_ pg_wal";
 
-const OF_MATERIALIZE: &str = "mz_version mz_version_num mz_uptime mz_environment_id mz_is_superuser mz_row_size csv_extract regexp_extract crc32 seahash kafka_murmur2 constant_time_eq date_bin_hopping timezone_offset try_parse_monotonic_iso8601_timestamp has_role has_secret_privilege has_connection_privilege";
+const OF_MATERIALIZE: &str = "mz_version mz_version_num mz_uptime mz_environment_id mz_row_size csv_extract regexp_extract crc32 seahash kafka_murmur2 constant_time_eq date_bin_hopping timezone_offset try_parse_monotonic_iso8601_timestamp has_role has_secret_privilege has_connection_privilege";
 
 const OF_PGCRYPTO: &str = "gen_random_bytes encrypt decrypt encrypt_iv decrypt_iv armor dearmor pgp_sym_encrypt pgp_sym_decrypt pgp_pub_encrypt pgp_pub_decrypt";
 

@@ -237,8 +237,12 @@ impl Statement {
 #[allow(clippy::large_enum_variant)]
 #[derive(Clone, Debug, PartialEq)]
 pub enum Retain {
-    /// `create` is the statement without the option.
-    Create { create: Statement, interval: String },
+    /// `create` is the statement without RETAIN HISTORY and the options of a TTL.
+    Create {
+        create: Statement,
+        interval: Option<String>,
+        ttl: Vec<WithOption>,
+    },
     Alter {
         kind: ObjectKind,
         name: ObjectName,
@@ -513,6 +517,8 @@ pub struct Drop {
 /// `ALTER kind name RENAME TO new`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rename {
+    /// SWAP WITH: the object with the name `to` gets the old name.
+    pub swaps: bool,
     pub kind: ObjectKind,
     pub if_exists: bool,
     pub name: ObjectName,
@@ -537,6 +543,8 @@ pub enum Change {
     RenameConstraint { from: Ident, to: Ident },
     /// `SET SCHEMA name`.
     SetSchema(Ident),
+    /// `SET FROM relation`, of a sink.
+    SetFrom(ObjectName),
     /// The changes that ALTER TABLE makes together, in the order of the text. Other kinds of
     /// objects have [`AlterAction::Owner`] only.
     Actions(Vec<AlterAction>),

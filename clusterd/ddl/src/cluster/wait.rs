@@ -43,9 +43,19 @@ pub(crate) async fn alter_and_wait(
         return Err(Failure::Conflict(ReadConflict::CATALOG));
     }
     let wait = alter.wait.unwrap_or_default();
+    if wait.is_alone && known.replicas.is_empty() {
+        let message = format!(
+            "cluster \"{}\" has no replica that could build its views",
+            known.name
+        );
+        return Err(Failure::Final(SqlError::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            message,
+        )));
+    }
     let is_ready = tokio::select! {
         biased;
-        reason = attempt.cancel.ended_early() => Err(reason.with_hint(STAYS)),
+        reason = attempt.cancel.ended_early() => Err(if wait.is_alone { reason } else { reason.with_hint(STAYS) }),
         is_ready = await_ready(&adapter, alter.id, wait.timeout_us) => is_ready,
     };
     if !is_ready.map_err(Failure::Final)? {
@@ -55,6 +65,9 @@ pub(crate) async fn alter_and_wait(
             reasons(&adapter, alter.id).await
         );
         let sqlstate = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+        if wait.is_alone {
+            return Err(Failure::Final(SqlError::new(sqlstate, message)));
+        }
         if wait.rolls_back {
             let (new, was_sized_by_nodes) = (
                 old.altered(alter, &adapter)?,

@@ -132,11 +132,12 @@ pub(super) async fn check_sink(
     clock: &Arc<dyn Clock>,
 ) -> Result<()> {
     let by_address = sinks_into(outside, &table.server)
+        .filter(|(sink, _)| sink_id(outside.state, sink.id) != table.sink)
         .find(|(_, other)| (&other.schema, &other.name) == (&table.schema, &table.name));
     let rival = match by_address {
         Some((sink, _)) => Some(sink),
         None => {
-            let last = table.check(clock).await?;
+            let last = table.check(clock).await?.filter(|last| *last != table.sink);
             outside
                 .state
                 .catalog()

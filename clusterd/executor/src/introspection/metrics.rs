@@ -42,21 +42,39 @@ pub(super) fn round_trips(reports: &Reports, table: &mut Table) {
 }
 
 pub(super) fn object_lag(attempt: &Attempt<'_>, state: &State, table: &mut Table) {
-    let mut add = |id: GlobalId, lag: Datum<'static>| {
+    for (id, seconds) in lag_seconds(attempt, state) {
         table.add(&[
             ("object_id", Datum::String(&id.to_string())),
-            ("lag_seconds", lag),
+            ("lag_seconds", seconds),
         ]);
-    };
-    for item in maintained(attempt, state.catalog()) {
-        add(
+    }
+}
+
+/// The same in Materialize's form.
+pub(super) fn lag_intervals(attempt: &Attempt<'_>, state: &State, table: &mut Table) {
+    for (id, mut lag) in lag_seconds(attempt, state) {
+        if let Datum::Float64(seconds) = lag {
+            lag = Datum::Interval(repr::Interval {
+                months: 0,
+                days: 0,
+                micros: (seconds * 1e6) as i64,
+            });
+        }
+        table.add(&[("object_id", Datum::String(&id.to_string())), ("lag", lag)]);
+    }
+}
+
+fn lag_seconds(attempt: &Attempt<'_>, state: &State) -> Vec<(GlobalId, Datum<'static>)> {
+    let views = maintained(attempt, state.catalog()).map(|item| {
+        (
             item.id,
             seconds(attempt.reports().lags.get(&item.id).copied()),
-        );
-    }
-    for (id, lag) in connector_lags(attempt.adapter, attempt.context, state) {
-        add(id, float(lag));
-    }
+        )
+    });
+    let connectors = connector_lags(attempt.adapter, attempt.context, state).into_iter();
+    views
+        .chain(connectors.map(|(id, lag)| (id, float(lag))))
+        .collect()
 }
 
 fn float(value: Option<f64>) -> Datum<'static> {

@@ -196,6 +196,30 @@ pub(super) fn processes(adapter: &Adapter, catalog: &Catalog, table: &mut Table)
     }
 }
 
+/// `mz_cluster_replica_status_history`. Only the current status of each process is known.
+pub(super) fn process_statuses(adapter: &Adapter, table: &mut Table) {
+    for of in adapter.clusters.reported_processes() {
+        let status = if matches!(of.state, ProcessState::Started { .. }) {
+            "online"
+        } else {
+            "offline"
+        };
+        table.add(&[
+            ("replica_id", number(of.replica.0)),
+            ("process_id", number(of.process)),
+            ("status", Datum::String(status)),
+            (
+                "reason",
+                of.state
+                    .reason()
+                    .as_deref()
+                    .map_or(Datum::Null, Datum::String),
+            ),
+            ("occurred_at", Datum::TimestampTz(adapter.now())),
+        ]);
+    }
+}
+
 /// The progress of each view and index on each replica, according to the replicas' nodes.
 pub(super) fn hydration(adapter: &Adapter, catalog: &Catalog, table: &mut Table) {
     let objects = served_objects(catalog);

@@ -54,6 +54,7 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
         statements,
         samples,
         events,
+        expiry,
         round_trips,
         storage,
         view_storage,
@@ -76,6 +77,10 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
         ),
         when(reads(&["mz_events"]), collect(adapter, MonitorCall::Events)),
         when(
+            reads(&["mz_expiry_statuses"]),
+            collect(adapter, MonitorCall::Expiry)
+        ),
+        when(
             reads(&["mz_node_round_trips"]),
             collect(adapter, MonitorCall::RoundTrips)
         ),
@@ -87,7 +92,10 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
             reads(&["mz_view_storage", "mz_relation_sizes"]),
             collect(adapter, MonitorCall::ViewStorage)
         ),
-        when(reads(&["mz_object_lag"]), request_lags()),
+        when(
+            reads(&["mz_object_lag", "mz_wallclock_global_lag"]),
+            request_lags()
+        ),
         when(
             activity || reads(&["pg_locks", "mz_lock_waits"]),
             locks::report(&adapter.env, reads(&["pg_locks"]))
@@ -105,7 +113,10 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
             clusters.refresh_build_reports()
         ),
         when(
-            reads(&["mz_cluster_replica_processes"]),
+            reads(&[
+                "mz_cluster_replica_processes",
+                "mz_cluster_replica_status_history"
+            ]),
             clusters.refresh_process_reports()
         ),
         when(
@@ -129,6 +140,7 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
         statements,
         samples,
         events,
+        expiry,
         round_trips,
         storage,
         view_storage,

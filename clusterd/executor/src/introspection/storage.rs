@@ -5,10 +5,14 @@
 
 use super::node::{maybe, number, numbers, served_objects};
 use catalog::Item;
+use catalog::{Catalog, Subject};
 use node::env::Env;
 use node::maintenance::status;
 use parts::PartId;
+use planner::statement::ddl::ttl::ttl_options;
+use planner::statement::rights::Authorizer;
 use repr::{Datum, RowArena};
+use session::Attempt;
 use session::monitoring::reports::Reports;
 use state::{NodeStatus, State};
 use std::collections::BTreeMap;
@@ -162,4 +166,60 @@ fn column_names(item: &Item, key: &TreeKey) -> Option<String> {
     };
     let names: Vec<_> = key.columns().into_iter().map(name).collect();
     (!names.is_empty()).then(|| names.join(", "))
+}
+
+/// `mz_expiry_statuses`: the relations with a TTL that the role owns in its database.
+pub(super) fn expiry(attempt: &Attempt<'_>, catalog: &Catalog, table: &mut Table) {
+    let (guard, here) = (
+        Authorizer::of(catalog, attempt.context.role()),
+        catalog.database_by_name(&attempt.context.database),
+    );
+    for item in catalog.rules.iter().filter_map(|(id, _)| catalog.item(id)) {
+        let options = ttl_options(catalog, item);
+        if options.is_empty()
+            || catalog
+                .schemas
+                .get(&item.schema)
+                .map(|schema| schema.database)
+                != here.map(|database| database.id)
+            || !guard
+                .as_ref()
+                .is_ok_and(|guard| guard.check_owner(Subject::Item(item.id)).is_ok())
+        {
+            continue;
+        }
+        let reports = attempt.reports().expiry.iter().map(|(_, report)| report);
+        let (id, report) = (
+            item.id.to_string(),
+            reports
+                .filter(|report| report.table == item.id)
+                .max_by_key(|report| report.checked_at),
+        );
+        let mut row = vec![
+            ("id", Datum::String(&id)),
+            ("name", Datum::String(&item.name)),
+            (
+                "rows_deleted",
+                number(report.map_or(0, |report| report.rows_deleted)),
+            ),
+            (
+                "checked_at",
+                report
+                    .and_then(|report| report.checked_at)
+                    .map_or(Datum::Null, Datum::TimestampTz),
+            ),
+            (
+                "error",
+                report
+                    .and_then(|report| report.error.as_deref())
+                    .map_or(Datum::Null, Datum::String),
+            ),
+        ];
+        row.extend(
+            options
+                .iter()
+                .map(|(name, value)| (*name, Datum::String(value))),
+        );
+        table.add(&row);
+    }
 }

@@ -10,8 +10,8 @@ use mesh::{Message, Refusal, Request, Transport};
 use protocol::cluster::{CALL_BYTES_MAX, decode, encode};
 use protocol::locks::LockReport;
 use protocol::monitoring::{
-    Event, MonitorCall, RoundTrip, Sample, SessionReport, StatementReport, StorageReport,
-    ViewStorageReport,
+    Event, ExpiryReport, MonitorCall, RoundTrip, Sample, SessionReport, StatementReport,
+    StorageReport, ViewStorageReport,
 };
 use protocol::{Kind, Lane};
 use repr::{GlobalId, Level, NodeId};
@@ -32,6 +32,7 @@ pub struct Reports {
     pub statements: Vec<(NodeId, StatementReport)>,
     pub samples: Vec<(NodeId, Sample)>,
     pub events: Vec<(NodeId, Event)>,
+    pub expiry: Vec<(NodeId, ExpiryReport)>,
     pub round_trips: Vec<(NodeId, RoundTrip)>,
     pub storage: Vec<(NodeId, StorageReport)>,
     pub view_storage: Vec<(NodeId, ViewStorageReport)>,
@@ -180,6 +181,7 @@ fn answer(adapter: &Adapter, call: MonitorCall) -> Bytes {
         MonitorCall::Statements => encode(&monitor.statements.report()),
         MonitorCall::Samples => encode(&monitor.history.report()),
         MonitorCall::Events => encode(&monitor.events.report()),
+        MonitorCall::Expiry => encode(&*monitor.expiry.lock()),
         MonitorCall::RoundTrips => encode(&round_trips(adapter)),
         MonitorCall::ViewStorage => encode(&adapter.clusters.view_storage_here()),
         MonitorCall::Storage => encode(&vec![node::maintenance::status::of_node(&adapter.env)]),

@@ -3,7 +3,7 @@
 use super::Refusal;
 use axum::http::{HeaderMap, StatusCode};
 use catalog::Column;
-use catalog::webhook::{BodyFormat, Check, HeaderFilter, VariableValue, Webhook};
+use catalog::webhook::{BodyFormat, Check, HeaderFilter, VariableValue, Webhook, timestamp_column};
 use connector_config::UpstreamContext;
 use plan::ScalarExpr;
 use plan::scalar::EvalCtx;
@@ -82,7 +82,12 @@ impl Delivery<'_> {
         }
     }
 
-    pub fn rows(&self, webhook: &Webhook, columns: &[Column]) -> Result<Vec<Row>, Refusal> {
+    pub fn rows(
+        &self,
+        webhook: &Webhook,
+        columns: &[Column],
+        now: PgTimestamp,
+    ) -> Result<Vec<Row>, Refusal> {
         let arena = RowArena::new();
         let mut shared = vec![];
         if let Some(filter) = &webhook.headers {
@@ -99,6 +104,7 @@ impl Delivery<'_> {
                 Some(value) => Datum::String(arena.push_string(text(&value, name)?.to_owned())),
             });
         }
+        shared.extend(timestamp_column(columns).map(|_| Datum::TimestampTz(now)));
         if let Some(name) = &webhook.deduplicate_by {
             let id = self.header(name).filter(|id| !id.is_empty());
             let id = id.ok_or_else(|| {

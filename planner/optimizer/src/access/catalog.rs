@@ -462,8 +462,22 @@ impl OptimizerCatalog for CatalogOracle<'_> {
     }
 
     fn table_indexes(&self, id: GlobalId) -> Vec<TableIndexDef> {
+        let of_ttl = self
+            .catalog
+            .rules
+            .ttl_of(id)
+            .zip(self.catalog.item(id))
+            .map(|(ttl, item)| {
+                let columns = ttl.order(item).into_iter();
+                TableIndexDef {
+                    id,
+                    key: columns.clone().map(ScalarExpr::Column).collect(),
+                    columns: columns.collect(),
+                    is_computed: false,
+                }
+            });
         let Some(ItemKind::Table(_)) = self.kind(id) else {
-            return vec![];
+            return Vec::from_iter(of_ttl);
         };
         let indexes = self.catalog.indexes_on(id).map(|(item, index)| {
             let computed = || self.catalog.rules.computed_of(id, item.id);
@@ -486,7 +500,7 @@ impl OptimizerCatalog for CatalogOracle<'_> {
                 is_computed: computed().next().is_some(),
             }
         });
-        indexes.collect()
+        indexes.chain(of_ttl).collect()
     }
 
     fn is_built(&self, export: GlobalId) -> bool {

@@ -197,6 +197,12 @@ const DEFINITIONS: &[Definition] = &[
         returns: "bool",
         body: "exists (select from mz_internal.mz_lock_waits w where w.pid = session and w.blocked_by = any (others))",
     },
+    Definition {
+        name: "mz_is_superuser",
+        args: &[],
+        returns: "bool",
+        body: "exists (select from pg_catalog.pg_roles r where r.rolname = current_user and r.rolsuper)",
+    },
     // A part of the next one: no definition may call itself.
     Definition {
         name: "_describe_relation",
@@ -279,8 +285,10 @@ pub(super) fn function_in_sql(
             is_function_result: false,
         });
     }
-    if name == "row_security_active" && qcx.session.catalog.level < repr::Level(3) {
-        return Err(SqlError::needs_upgrade("row-level security"));
+    if matches!(name, "row_security_active" | "mz_is_superuser")
+        && qcx.session.catalog.level < repr::Level(3)
+    {
+        return Err(SqlError::needs_upgrade(name));
     }
     let body = syntax::parse::parse_expr(definition.body)?;
     // Use a separate planner, so that notes about the definition's text stay out of the

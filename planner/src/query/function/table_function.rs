@@ -83,6 +83,7 @@ pub fn is_table_function(name: &str) -> bool {
             | "_pg_expandarray"
             | "pg_options_to_table"
             | "aclexplode"
+            | "mz_aclexplode"
             | "pg_partition_ancestors"
             | "pg_listening_channels"
     ) || is_json_table_function(name)
@@ -140,14 +141,17 @@ pub(crate) fn table_call(
                 returns: Returns::columns(&["x", "n"], vec![element, SqlType::Int32]),
             })
         }
-        ("pg_options_to_table" | "aclexplode", 1) => {
+        ("pg_options_to_table" | "aclexplode" | "mz_aclexplode", 1) => {
             let texts = SqlType::Text.array_of();
             let arg = qcx
                 .coercer()
                 .try_coerce(args.remove(0), &texts, CastContext::Implicit);
             let args = vec![arg.map_err(|_| missing())?];
             let (func, returns) = match name {
-                "aclexplode" => (
+                "mz_aclexplode" if qcx.session.catalog.level < repr::Level(3) => {
+                    return Err(SqlError::needs_upgrade(name));
+                }
+                "aclexplode" | "mz_aclexplode" => (
                     TableFunc::AclExplode,
                     Returns::columns(
                         &["grantor", "grantee", "privilege_type", "is_grantable"],

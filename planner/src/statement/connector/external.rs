@@ -315,7 +315,7 @@ pub(super) fn qualified(catalog: &Catalog, schema: SchemaId, name: &str) -> Stri
     format!("{}.{}", quote(schema), quote(name))
 }
 
-pub(super) fn literal(text: &str) -> String {
+pub(crate) fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 

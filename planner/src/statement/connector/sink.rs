@@ -1,4 +1,4 @@
-//! CREATE SINK.
+//! CREATE SINK, and ALTER SINK ... SET FROM.
 
 use super::external::{external_sql, literal, qualified};
 use super::ingest::Connector;
@@ -71,6 +71,38 @@ fn sink(session: &SessionView<'_>, new: Connector, create: &CreateSink) -> Resul
     Ok(Plan::Ddl(DdlPlan::CreateSink(Box::new(item))))
 }
 
+/// Gives a sink another relation, with the same names in its key.
+pub(crate) fn set_from(
+    session: &SessionView<'_>,
+    item: &Item,
+    relation: &Name,
+) -> Result<Plan, SqlError> {
+    let Some(old) = item
+        .sink()
+        .filter(|sink| matches!(sink.kind(), SinkKind::Postgres(_)))
+    else {
+        return Err(SqlError::unsupported(
+            "SET FROM for a sink to Kafka or HTTP",
+            "Let the sink read a materialized view, and replace that with CREATE OR REPLACE: it then sends the difference.",
+        ));
+    };
+    let from = sinkable(session, relation)?;
+    let mut sink = Sink {
+        from: from.id,
+        sent: sent_columns(from)?,
+        ..old.clone()
+    };
+    let names = Vec::from_iter(old.encoding.key.iter().map(|at| old.sent[*at].name.clone()));
+    sink.encoding.key = places_of(&names, &sink.sent)?;
+    let mut item = Item {
+        depends_on: [from.id, sink.connection].into(),
+        kind: ItemKind::Sink(Box::new(sink)),
+        ..item.clone()
+    };
+    item.create_sql = crate::statement::create_sql(session.catalog, &item);
+    Ok(Plan::Ddl(DdlPlan::CreateSink(Box::new(item))))
+}
+
 fn sent_columns(from: &Item) -> Result<Vec<Column>, SqlError> {
     if !time_columns(from)?.is_empty() {
         return Err(SqlError::unsupported(
@@ -108,24 +140,7 @@ fn sinkable<'a>(session: &'a SessionView<'_>, name: &Name) -> Result<&'a Item, S
 /// The places of the key's columns in `sent`.
 fn key_of(create: &CreateSink, from: &Item, sent: &[Column]) -> Result<Vec<usize>, SqlError> {
     let names: Vec<String> = create.key.iter().map(fold).collect();
-    let mut key = vec![];
-    for name in &names {
-        match sent.iter().position(|column| column.name == *name) {
-            None => {
-                return Err(SqlError::new(
-                    SqlState::UNDEFINED_COLUMN,
-                    format!("column \"{name}\" named in key does not exist"),
-                ));
-            }
-            Some(at) if key.contains(&at) => {
-                return Err(SqlError::new(
-                    SqlState::DUPLICATE_COLUMN,
-                    format!("column \"{name}\" appears twice in key"),
-                ));
-            }
-            Some(at) => key.push(at),
-        }
-    }
+    let key = places_of(&names, sent)?;
     if create.envelope != Envelope::Upsert || create.is_key_trusted {
         return Ok(key);
     }
@@ -149,6 +164,28 @@ fn key_of(create: &CreateSink, from: &Item, sent: &[Column]) -> Result<Vec<usize
              ENFORCED: the sink then fails when a key occurs twice.",
         ))
     }
+}
+
+fn places_of(names: &[String], sent: &[Column]) -> Result<Vec<usize>, SqlError> {
+    let mut key = vec![];
+    for name in names {
+        match sent.iter().position(|column| column.name == *name) {
+            None => {
+                return Err(SqlError::new(
+                    SqlState::UNDEFINED_COLUMN,
+                    format!("column \"{name}\" named in key does not exist"),
+                ));
+            }
+            Some(at) if key.contains(&at) => {
+                return Err(SqlError::new(
+                    SqlState::DUPLICATE_COLUMN,
+                    format!("column \"{name}\" appears twice in key"),
+                ));
+            }
+            Some(at) => key.push(at),
+        }
+    }
+    Ok(key)
 }
 
 fn mirror_table(catalog: &Catalog, create: &CreateSink) -> Result<MirrorTable, SqlError> {

@@ -18,11 +18,13 @@ mod retype;
 
 use self::names::with_new_texts;
 use super::policy::options::altered_security;
+use super::ttl::{alter_ttl, check_column_stays, is_ttl_option};
 use crate::hir::HirScalar;
 use crate::names::Relation;
 use crate::plans::AlterLocking;
 use crate::plans::{AddedColumn, AlterPlan, DdlPlan, DropPlan, Plan, SequenceChanges};
 use crate::session::SessionView;
+use crate::statement::connector::sink::set_from;
 use crate::statement::ddl::drop::drop_cascade;
 use crate::statement::ddl::rules::{check_rules_known, dependents};
 use crate::statement::ddl::temporary::check_defaults_last;
@@ -165,6 +167,7 @@ pub(crate) fn alter(scx: &StatementContext<'_>, alter: &Alter) -> Result<Plan, S
                 Change::RenameConstraint { from, to } => {
                     rename::rename_constraint(scx.session, item, alter.kind, from, to)
                 }
+                Change::SetFrom(relation) => set_from(scx.session, item, &Name::new(relation)?),
                 Change::SetSchema(schema) => {
                     owner::set_schema(scx.session, item, alter.kind, schema)
                 }
@@ -216,7 +219,7 @@ pub(super) fn alter_actions(
             AlterAction::Owner(_)
                 | AlterAction::EnableRowSecurity(_)
                 | AlterAction::ForceRowSecurity(_)
-        )
+        ) || is_of_ttl(a)
     }) {
         crate::statement::connector::ingest::check_not_upstream(scx.session.catalog, item)?;
     }
@@ -229,6 +232,10 @@ pub(super) fn alter_actions(
         alter_action(scx, &mut draft, action, notes)?;
     }
     finish_draft(scx.session, draft, kind, None)
+}
+
+fn is_of_ttl(action: &AlterAction) -> bool {
+    matches!(action, AlterAction::Parameters { options, .. } if options.iter().all(is_ttl_option))
 }
 
 /// The lock for these actions. `Exclusive` stands for PostgreSQL's weaker modes: every change of a
@@ -306,7 +313,18 @@ fn alter_action(
         AlterAction::EnableRowSecurity(_) | AlterAction::ForceRowSecurity(_) => Ok(()),
         AlterAction::Parameters { options, resets } => {
             check_rules_known(scx.session, "a storage parameter")?;
-            change_parameters(&mut draft.rules, options, *resets)
+            let item = Item {
+                kind: ItemKind::Table(draft.table.clone()),
+                ..draft.item.clone()
+            };
+            alter_ttl(scx.session, &item, &mut draft.rules, options, *resets)?;
+            let others = Vec::from_iter(
+                options
+                    .iter()
+                    .filter(|option| !is_ttl_option(option))
+                    .cloned(),
+            );
+            change_parameters(&mut draft.rules, &others, *resets)
         }
         AlterAction::Triggers { name, disables } => {
             check_triggers(scx.session, draft, name.as_ref(), *disables)
@@ -401,6 +419,7 @@ fn finish_draft(
     tag: Option<&'static str>,
 ) -> Result<Plan, SqlError> {
     let before = session.catalog;
+    check_column_stays(&draft.rules, &draft.table.columns)?;
     recheck::recheck(session, &mut draft)?;
     let mut after = draft.catalog(before);
     if let Some(item) = after.item(draft.item.id) {
@@ -531,7 +550,10 @@ fn alter_other(
     kind: ObjectKind,
     actions: &[AlterAction],
 ) -> Result<Plan, SqlError> {
-    let mut changed = Item::clone(item);
+    let (mut changed, mut rules) = (
+        Item::clone(item),
+        session.catalog.rules.of(item.id).to_vec(),
+    );
     let mut notices = vec![];
     let security = altered_security(session, item, actions, &mut notices)?;
     for action in actions {
@@ -541,6 +563,9 @@ fn alter_other(
             | AlterAction::EnableRowSecurity(_)
             | AlterAction::ForceRowSecurity(_) => {}
             AlterAction::Parameters { .. } if matches!(item.kind, ItemKind::View(_)) => {}
+            AlterAction::Parameters { options, resets } if is_of_ttl(action) => {
+                alter_ttl(session, item, &mut rules, options, *resets)?
+            }
             AlterAction::Parameters { .. } => {
                 let kind = kind.name().to_uppercase();
                 let what = format!("a storage parameter in ALTER {kind}");
@@ -571,6 +596,7 @@ fn alter_other(
         }
     }
     Ok(Plan::Ddl(DdlPlan::Alter(AlterPlan {
+        rules: (rules != session.catalog.rules.of(item.id)).then_some(rules),
         security,
         notices,
         ..AlterPlan::of_items(kind, item.id, vec![changed])

@@ -104,7 +104,7 @@ pub(crate) fn alter_cluster(
                 size: size.map(Some),
                 wait: wait
                     .as_deref()
-                    .map(|options| wait_until_ready(session, options))
+                    .map(|options| wait_until_ready(session, options, given.is_empty()))
                     .transpose()?,
                 processes,
                 workers,
@@ -135,13 +135,21 @@ pub(super) fn rename_cluster(
     session: &SessionView<'_>,
     name: &Name,
     to: String,
+    swaps: bool,
 ) -> Result<Plan, SqlError> {
     if name.schema.is_some() {
         let message = "a cluster name cannot be qualified";
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(name.position));
     }
     let cluster = session.cluster(Some(&name.name))?;
-    if session.catalog.cluster_by_name(&to).is_some() {
+    let other = swaps.then(|| session.cluster(Some(&to))).transpose()?;
+    if swaps && to == cluster.name {
+        return Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "cannot swap a cluster with itself",
+        ));
+    }
+    if !swaps && session.catalog.cluster_by_name(&to).is_some() {
         return Err(SqlError::new(
             SqlState::DUPLICATE_OBJECT,
             format!("cluster \"{to}\" already exists"),
@@ -153,15 +161,29 @@ pub(super) fn rename_cluster(
         ..Cluster::clone(cluster)
     };
     catalog.clusters.insert(cluster.id, Arc::new(renamed));
+    if let Some(other) = other {
+        catalog.clusters.insert(
+            other.id,
+            Arc::new(Cluster {
+                name: cluster.name.clone(),
+                ..Cluster::clone(other)
+            }),
+        );
+    }
+    let swapped = other.map(|other| other.id);
     let items = catalog.items.values();
     let updates = items
-        .filter(|item| item.cluster() == Some(cluster.id))
+        .filter(|item| {
+            item.cluster()
+                .is_some_and(|id| id == cluster.id || Some(id) == swapped)
+        })
         .map(|item| Item {
             create_sql: crate::statement::create_sql(&catalog, item),
             ..Item::clone(item)
         });
     Ok(Plan::Ddl(DdlPlan::RenameCluster {
         id: cluster.id,
+        swapped,
         name: to,
         updates: updates.collect(),
     }))
@@ -235,9 +257,13 @@ fn options(
 fn wait_until_ready(
     session: &SessionView<'_>,
     options: &[WithOption],
+    is_alone: bool,
 ) -> Result<WaitUntilReady, SqlError> {
     let invalid = |message: &str| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
-    let mut wait = WaitUntilReady::default();
+    let mut wait = WaitUntilReady {
+        is_alone,
+        ..WaitUntilReady::default()
+    };
     for option in options {
         match (option.name.as_str(), text(option)?.to_uppercase().as_str()) {
             ("timeout", interval) => {

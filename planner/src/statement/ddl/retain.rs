@@ -2,9 +2,11 @@
 
 use super::alter::skipped;
 use super::rules::predicate_of;
+use super::ttl::{TtlOptions, cannot_expire, ttl_options};
 use crate::params::ParamTypes;
 use crate::plans::{DdlPlan, Plan};
 use crate::session::SessionView;
+use crate::statement::connector::external::literal;
 use crate::statement::ddl::alter;
 use crate::statement::ddl::create::duration_us;
 use crate::statement::ddl::rules::check_rules_known;
@@ -25,11 +27,26 @@ pub(crate) fn retain(
     retain: &Retain,
     params: &mut ParamTypes,
 ) -> Result<Plan, SqlError> {
-    check_rules_known(scx.session, "RETAIN HISTORY")?;
+    if !matches!(retain, Retain::Create { interval: None, .. }) {
+        check_rules_known(scx.session, "RETAIN HISTORY")?;
+    }
     match retain {
-        Retain::Create { create, interval } => {
-            let for_us = retained_us(scx.session, interval)?;
-            create_retaining(scx, create, for_us, params)
+        Retain::Create {
+            create,
+            interval,
+            ttl,
+        } => {
+            let for_us = interval
+                .as_deref()
+                .map(|text| retained_us(scx.session, text))
+                .transpose()?;
+            create_retaining(
+                scx,
+                create,
+                for_us,
+                TtlOptions::among(scx.session, ttl)?,
+                params,
+            )
         }
         Retain::Alter {
             kind,
@@ -54,7 +71,8 @@ pub(crate) fn retain(
 fn create_retaining(
     scx: &StatementContext<'_>,
     create: &Statement,
-    for_us: u64,
+    for_us: Option<u64>,
+    ttl: Option<TtlOptions>,
     params: &mut ParamTypes,
 ) -> Result<Plan, SqlError> {
     let mut plan = statement::plan(scx, create, params)?;
@@ -76,9 +94,11 @@ fn create_retaining(
         ) => Ok(Plan::Ddl(DdlPlan::CreateRetaining {
             create: Arc::new(create),
             for_us,
+            ttl,
         })),
+        _ if ttl.is_some() => Err(cannot_expire()),
         Plan::Ddl(DdlPlan::ReplaceMaterializedView(mut replace)) => {
-            replace.retain_us = Some(for_us);
+            replace.retain_us = for_us;
             Ok(Plan::Ddl(DdlPlan::ReplaceMaterializedView(replace)))
         }
         Plan::Ddl(DdlPlan::Alter(_)) => {
@@ -129,14 +149,19 @@ pub fn can_retain(item: &Item) -> bool {
     item.plan().is_some() || item.shard().is_some() && !item.has_progress()
 }
 
-/// Adds the item's RETAIN HISTORY and security options to the statement that creates it. The stored
-/// text does not have them.
+/// Adds the item's RETAIN HISTORY, TTL and security options to the statement that creates it. The
+/// stored text does not have them.
 pub(crate) fn with_options(catalog: &Catalog, item: &Item, sql: String) -> String {
     let retention = catalog
         .retentions
         .get(&item.id)
         .map(|retention| format!("RETAIN HISTORY = FOR '{}'", interval_text(retention.for_us)));
-    let mut options = Vec::from_iter(retention.as_deref());
+    let ttl = Vec::from_iter(
+        ttl_options(catalog, item)
+            .iter()
+            .map(|(name, value)| format!("{} = {}", name.to_uppercase(), literal(value))),
+    );
+    let mut options = Vec::from_iter(retention.iter().chain(&ttl).map(String::as_str));
     if item.query_sql().is_some() {
         options.extend(catalog.security_of(item.id).view_options());
     }
@@ -155,7 +180,7 @@ pub(crate) fn with_options(catalog: &Catalog, item: &Item, sql: String) -> Strin
 }
 
 /// In the largest unit that gives a whole number.
-fn interval_text(us: u64) -> String {
+pub(super) fn interval_text(us: u64) -> String {
     let units = [
         (DAY_US, "day"),
         (3_600_000_000, "hour"),

@@ -186,17 +186,21 @@ pub(crate) fn change_parameters(
     } else {
         kept.extend(parameters(OF_TABLES, options)?);
     }
-    rules.retain(|rule| !is(rule, Part::Table));
+    rules.retain(|rule| {
+        !matches!(
+            rule,
+            Rule::Declared(DeclaredAttribute {
+                part: Part::Table,
+                with: Attribute::Parameters(_)
+            })
+        )
+    });
     rules.extend(table_rule(kept));
     Ok(())
 }
 
 fn rule(part: Part, with: Attribute) -> Rule {
     Rule::Declared(DeclaredAttribute { part, with })
-}
-
-fn is(rule: &Rule, wanted: Part) -> bool {
-    matches!(rule, Rule::Declared(DeclaredAttribute { part, .. }) if *part == wanted)
 }
 
 /// The collation that a column is declared with; `None` for the usual one.
@@ -381,6 +385,7 @@ pub fn index_form(rules: &[Rule], index: GlobalId) -> IndexForm<'_> {
             Attribute::Unique => form.is_unique = true,
             Attribute::Collation(_)
             | Attribute::Upstream(_)
+            | Attribute::Ttl(_)
             | Attribute::Computed(_)
             | Attribute::ArrangedOnDemand => {}
         }

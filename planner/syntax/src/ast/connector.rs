@@ -123,6 +123,8 @@ pub struct WebhookClauses {
     /// A header, its column, and whether that has bytes.
     pub header_columns: Vec<(String, String, bool)>,
     pub deduplicate_by: Option<String>,
+    /// The column of INCLUDE TIMESTAMP.
+    pub timestamp: Option<String>,
     /// The variables, and the text of the condition.
     pub check: Option<(Vec<CheckVariable>, String)>,
 }

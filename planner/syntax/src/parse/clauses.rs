@@ -96,6 +96,13 @@ fn apply_rule(pass: &mut ClausePass<'_>) -> Parse<()> {
             locking::end_query(pass);
             from::column_definitions(pass)?;
         }
+        // Materialize allows parentheses, and dbt-materialize writes them.
+        (_, Some(K::CURRENT_USER))
+            if [pass.input.token(1), pass.input.token(2)] == [&Token::LParen, &Token::RParen] =>
+        {
+            pass.copy();
+            pass.input.skip(2);
+        }
         (_, Some(K::DO)) => dml::end_conflict_target(pass)?,
         (_, Some(K::EXCLUDE)) => window::exclusion(pass),
         (_, Some(K::FETCH)) => select::begin_fetch(pass),

@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use catalog::ItemKind;
 use catalog::session::Gateway;
 use parts::{Part, Run, Store, Sums};
 use repr::{Level, ShardId};
@@ -68,7 +67,7 @@ impl State {
             .items
             .owner_of(shard.id)
             .and_then(|id| self.catalog.item(id))
-            && let ItemKind::Table(table) = &item.kind
+            && let Some(table) = item.as_table()
         {
             if let Some((_, primary)) = table
                 .keys
@@ -81,6 +80,8 @@ impl State {
             let declared = self.catalog.indexes_on(item.id);
             indexes
                 .extend(declared.flat_map(|(item, _)| TableIndex::all_of(&self.catalog, item.id)));
+            // The index of a TTL has the id of its table.
+            indexes.extend(TableIndex::all_of(&self.catalog, item.id));
             let foreign_keys = self.catalog.rules.foreign_keys(item.id);
             indexes.extend(foreign_keys.map(|key| TableIndex::ordered_by(&key.columns)));
         }

@@ -20,10 +20,11 @@ impl State {
         ids: &mut Ids,
     ) -> Result<(), Outcome> {
         let before = &self.catalog.rules;
-        // Other relations only have rules of their indexes.
-        let concerns_indexes = rules.iter().all(|rule| rule.index().is_some());
-        if self.table(table).is_none() && !(concerns_indexes && self.catalog.item(table).is_some())
-        {
+        // Other relations only have rules of their indexes, and webhooks a TTL.
+        let fits_others = rules
+            .iter()
+            .all(|rule| rule.index().is_some() || rule.as_ttl().is_some());
+        if self.table(table).is_none() && !(fits_others && self.catalog.item(table).is_some()) {
             return Err(Outcome::CatalogMoved);
         }
         let known: BTreeSet<GlobalId> = constraint_ids(before.of(table)).collect();

@@ -32,6 +32,13 @@ impl TableIndex {
     /// index has several: one for each array or `jsonb` value, and then the order of the parts before
     /// the first of these. Without planned expressions, only the index's plain columns count.
     pub fn all_of(catalog: &Catalog, id: GlobalId) -> Vec<TableIndex> {
+        if let Some(ttl) = catalog.rules.ttl_of(id)
+            && let Some(table) = catalog.item(id)
+        {
+            return vec![TableIndex::Ordered {
+                columns: ttl.order(table),
+            }];
+        }
         let Some(ItemKind::Index(index)) = catalog.item(id).map(|item| &item.kind) else {
             return vec![];
         };

@@ -10,11 +10,11 @@ use crate::statement::connector::ingest::connector_item;
 use crate::statement::ddl::temporary::TemporaryPlan;
 use crate::statement::definition::stored::stored_session;
 use crate::types::cast::CastContext;
-use catalog::webhook::{BodyFormat, Check, Variable, VariableValue, Webhook};
+use catalog::webhook::{BodyFormat, Check, Variable, VariableValue, Webhook, timestamp_column};
 use catalog::{Catalog, Column, ItemKind, Origin, Source};
 use plan::ScalarExpr;
 use plan::scalar::Unmaterializable;
-use repr::{ColumnType, Notice, RelationDesc, ShardId, SqlError, SqlState, SqlType};
+use repr::{ColumnType, Level, Notice, RelationDesc, ShardId, SqlError, SqlState, SqlType};
 use std::collections::BTreeSet;
 use syntax::ast::{CheckValue, CheckVariable, ObjectKind, WebhookClauses};
 use syntax::name::{Name, quote};
@@ -26,6 +26,9 @@ pub(super) fn webhook(
     clauses: &WebhookClauses,
 ) -> Result<Plan, SqlError> {
     check_header_names(clauses)?;
+    if clauses.timestamp.is_some() && session.catalog.level < Level(3) {
+        return Err(SqlError::needs_upgrade("INCLUDE TIMESTAMP of a webhook"));
+    }
     let check = clauses.check.as_ref();
     let check = check
         .map(|(variables, sql)| webhook_check(session, variables, sql))
@@ -145,6 +148,12 @@ fn columns(clauses: &WebhookClauses) -> Result<Vec<Column>, SqlError> {
     for (_, name, is_bytes) in &clauses.header_columns {
         columns.push(column(name, text_or_bytes(*is_bytes), true));
     }
+    columns.extend(
+        clauses
+            .timestamp
+            .iter()
+            .map(|name| column(name, SqlType::TimestampTz(None), false)),
+    );
     if clauses.deduplicate_by.is_some() {
         columns.push(column("delivery_id", SqlType::Text, false));
         columns.push(column("delivery_row", SqlType::Int32, false));
@@ -257,6 +266,9 @@ pub(super) fn webhook_sql(catalog: &Catalog, webhook: &Webhook, columns: &[Colum
         if !names.is_empty() {
             sql += &format!(" ({})", names.join(", "));
         }
+    }
+    if let Some(column) = timestamp_column(columns) {
+        sql += &format!(" INCLUDE TIMESTAMP AS {}", quote(&column.name));
     }
     if let Some(header) = deduplicate_by {
         sql += &format!(" DEDUPLICATE BY HEADER {}", literal(header));

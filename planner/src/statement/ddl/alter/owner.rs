@@ -65,6 +65,7 @@ pub(super) fn give_schema(
     check_permanent(schema)?;
     let owner = owner_among(session, actions)?.unwrap_or(schema.owner);
     Ok(Plan::Ddl(DdlPlan::AlterSchema {
+        swapped: None,
         schema: Schema {
             owner,
             ..Schema::clone(schema)

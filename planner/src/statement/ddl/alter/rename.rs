@@ -35,9 +35,9 @@ pub(crate) fn rename(session: &SessionView<'_>, rename: &Rename) -> Result<Plan,
                     notices: vec![skipping(rename.kind, &name.name)],
                 });
             }
-            rename_cluster(session, &name, to)
+            rename_cluster(session, &name, to, rename.swaps)
         }
-        ObjectKind::Schema => rename_schema(session, &name, &rename.to),
+        ObjectKind::Schema => rename_schema(session, &name, &rename.to, rename.swaps),
         ObjectKind::Database => rename_database(session, &name, to),
         ObjectKind::Role => {
             let from = rename.name.0.last().and_then(|part| part.as_ident());
@@ -220,7 +220,12 @@ fn redefined(
     })))
 }
 
-fn rename_schema(session: &SessionView<'_>, name: &Name, to: &Ident) -> Result<Plan, SqlError> {
+fn rename_schema(
+    session: &SessionView<'_>,
+    name: &Name,
+    to: &Ident,
+    swaps: bool,
+) -> Result<Plan, SqlError> {
     let schema = session.schema_named(name)?;
     check_permanent(schema)?;
     let (new, at) = (fold(to), position(to.span));
@@ -231,7 +236,16 @@ fn rename_schema(session: &SessionView<'_>, name: &Name, to: &Ident) -> Result<P
             .with_detail("The prefix \"pg_\" is reserved for system schemas."));
     }
     let before = session.catalog;
-    if before.schema_by_name(schema.database, &new).is_some() {
+    let other = swaps
+        .then(|| session.schema_named(&Name::from_idents(&[to])?))
+        .transpose()?;
+    if swaps && new == schema.name {
+        return Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "cannot swap a schema with itself",
+        ));
+    }
+    if !swaps && before.schema_by_name(schema.database, &new).is_some() {
         let message = format!("schema \"{new}\" already exists");
         return Err(SqlError::new(SqlState::DUPLICATE_SCHEMA, message));
     }
@@ -240,12 +254,25 @@ fn rename_schema(session: &SessionView<'_>, name: &Name, to: &Ident) -> Result<P
         ..Schema::clone(schema)
     };
     let mut after = Catalog::clone(before);
-    after.schemas.insert(renamed.id, Arc::new(renamed.clone()));
-    let inside = before.items.values().filter(|i| i.schema == renamed.id);
-    let mut inside: BTreeSet<GlobalId> = inside.map(|item| item.id).collect();
-    inside.extend(users_of_types_in(session, schema)?);
+    let swapped = other.map(|other| Schema {
+        name: schema.name.clone(),
+        ..Schema::clone(other)
+    });
+    let mut inside = BTreeSet::new();
+    for new in swapped.iter().chain([&renamed]) {
+        after.schemas.insert(new.id, Arc::new(new.clone()));
+        inside.extend(
+            before
+                .items
+                .values()
+                .filter(|item| item.schema == new.id)
+                .map(|item| item.id),
+        );
+        inside.extend(users_of_types_in(session, &before.schemas[&new.id])?);
+    }
     Ok(Plan::Ddl(DdlPlan::AlterSchema {
         schema: renamed,
+        swapped,
         updates: with_new_texts(before, &after, &inside)?,
     }))
 }

@@ -28,6 +28,7 @@ pub(crate) fn alter_role(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     let name = parser.ident()?;
     if parser.accept(&["RENAME", "TO"]) {
         return Ok(Statement::Rename(Rename {
+            swaps: false,
             kind: ObjectKind::Role,
             if_exists: false,
             name: ObjectName::from(vec![name]),

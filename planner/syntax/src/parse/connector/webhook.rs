@@ -25,6 +25,7 @@ pub(super) fn webhook_clauses(parser: &mut StatementParser<'_>) -> Parse<Webhook
         headers: None,
         header_columns: vec![],
         deduplicate_by: None,
+        timestamp: None,
         check: None,
     };
     loop {
@@ -39,6 +40,8 @@ pub(super) fn webhook_clauses(parser: &mut StatementParser<'_>) -> Parse<Webhook
             && parser.accept(&["DEDUPLICATE", "BY", "HEADER"])
         {
             clauses.deduplicate_by = Some(parser.string()?.to_lowercase());
+        } else if clauses.timestamp.is_none() && parser.accept(&["INCLUDE", "TIMESTAMP"]) {
+            clauses.timestamp = Some(given_name(parser)?.unwrap_or_else(|| "timestamp".to_owned()));
         } else if clauses.check.is_none() && parser.accept(&["CHECK"]) {
             clauses.check = Some(webhook_check(parser)?);
         } else {

@@ -25,9 +25,9 @@ use repr::{SqlError, SqlState};
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::Token;
 
-const CLUSTER_HINT: &str = "ALTER CLUSTER can SET (PROCESSES n, WORKERS n, REPLICATION FACTOR n, MEMORY LIMIT 'size', PLACEMENT (node, ...)), RESET (PROCESSES, MEMORY LIMIT, PLACEMENT) and RENAME TO.";
+const CLUSTER_HINT: &str = "ALTER CLUSTER can SET (PROCESSES n, WORKERS n, REPLICATION FACTOR n, MEMORY LIMIT 'size', PLACEMENT (node, ...)), RESET (PROCESSES, MEMORY LIMIT, PLACEMENT), WAIT UNTIL READY, SWAP WITH and RENAME TO.";
 const DATABASE_HINT: &str = "ALTER DATABASE can RENAME TO, OWNER TO, SET, RESET and ALLOW_CONNECTIONS. REVOKE CONNECT keeps roles out, and DROP DATABASE ... WITH (FORCE) ends their sessions.";
-const SOURCE_HINT: &str = "ALTER SOURCE can REFRESH, RENAME TO, SET SCHEMA and OWNER TO. CREATE TABLE ... FROM SOURCE adds a table, DROP TABLE removes one.";
+const SOURCE_HINT: &str = "ALTER SOURCE can REFRESH, SET (TTL ...), RENAME TO, SET SCHEMA and OWNER TO. CREATE TABLE ... FROM SOURCE adds a table, DROP TABLE removes one.";
 const HINT: &str = "It can be renamed, moved to another schema and given to another owner; materialized views and indexes can REPLAN.";
 
 pub(crate) fn alter(parser: &mut StatementParser<'_>) -> Parse<Statement> {
@@ -67,9 +67,12 @@ pub(crate) fn alter(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     let name = parser.object_name()?;
     // `t *` includes the tables that inherit from t, of which there are none.
     parser.accept_token(&Token::Mul);
-    if parser.accept(&["RENAME", "TO"]) {
+    let swaps = matches!(kind, ObjectKind::Schema | ObjectKind::Cluster)
+        && parser.accept(&["SWAP", "WITH"]);
+    if swaps || parser.accept(&["RENAME", "TO"]) {
         let to = parser.ident()?;
         return Ok(Statement::Rename(Rename {
+            swaps,
             kind,
             if_exists,
             name,
@@ -148,9 +151,19 @@ fn cluster_change(parser: &mut StatementParser<'_>) -> Parse<Option<ClusterChang
         let options = parenthesized_options(parser)?;
         let wait = parser
             .accept(&["WITH"])
-            .then(|| wait_until_ready(parser))
+            .then(|| {
+                parser.expect_token(&Token::LParen)?;
+                let options = wait_until_ready(parser)?;
+                parser.expect_token(&Token::RParen).map(|()| options)
+            })
             .transpose()?;
         return Ok(Some(ClusterChange::Set { options, wait }));
+    }
+    if parser.peek_words(&["WAIT"]) {
+        return Ok(Some(ClusterChange::Set {
+            options: vec![],
+            wait: Some(wait_until_ready(parser)?),
+        }));
     }
     if parser.accept(&["RESET"]) {
         return Ok(Some(ClusterChange::Reset(parenthesized_options(parser)?)));
@@ -159,7 +172,6 @@ fn cluster_change(parser: &mut StatementParser<'_>) -> Parse<Option<ClusterChang
 }
 
 fn wait_until_ready(parser: &mut StatementParser<'_>) -> Parse<Vec<WithOption>> {
-    parser.expect_token(&Token::LParen)?;
     parser.expect("WAIT")?;
     if parser.peek_words(&["FOR"]) {
         return Err(crate::error::unsupported_feature("WAIT FOR")
@@ -167,13 +179,11 @@ fn wait_until_ready(parser: &mut StatementParser<'_>) -> Parse<Vec<WithOption>> 
     }
     parser.expect("UNTIL")?;
     parser.expect("READY")?;
-    let options = if parser.peek_is(&Token::LParen) {
-        parenthesized_options(parser)?
+    if parser.peek_is(&Token::LParen) {
+        parenthesized_options(parser)
     } else {
-        vec![]
-    };
-    parser.expect_token(&Token::RParen)?;
-    Ok(options)
+        Ok(vec![])
+    }
 }
 
 /// `None`: this kind of object cannot be changed like this.
@@ -218,7 +228,10 @@ fn alter_change(parser: &mut StatementParser<'_>, kind: ObjectKind) -> Parse<Opt
     {
         return Ok(Some(Change::Actions(vec![action])));
     }
-    if kind == ObjectKind::View && peek_parameters(parser) {
+    if kind == ObjectKind::Sink && parser.accept(&["SET", "FROM"]) {
+        return Ok(Some(Change::SetFrom(parser.object_name()?)));
+    }
+    if matches!(kind, ObjectKind::View | ObjectKind::Source) && peek_parameters(parser) {
         return Ok(Some(Change::Actions(vec![alter_action(parser)?])));
     }
     if has_owner && parser.accept(&["OWNER", "TO"]) {

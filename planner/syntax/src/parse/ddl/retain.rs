@@ -1,39 +1,53 @@
-//! RETAIN HISTORY.
+//! RETAIN HISTORY, TTL and TTL_COLUMN.
 //!
-//! The option means the same in every CREATE, so it is cut out before the rest is parsed.
+//! The options mean the same in every CREATE, so they are cut out before the rest is parsed.
 
-use crate::ast::{ObjectKind, Retain, Statement};
+use crate::ast::{ObjectKind, Retain, Statement, WithOption};
 use crate::parse::ddl::create;
+use crate::parse::option::options;
 use crate::parse::{Parse, StatementParser, is_word};
 use repr::{SqlError, SqlState};
 use sqlparser::ast::ObjectName;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 use std::ops::Range;
 
-/// Any CREATE, with or without the option.
+/// Any CREATE, with or without the options.
 pub(crate) fn create_retaining(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     let start = parser.sqlparser.index();
-    let Some((option, cut)) = find_option(&parser.tokens, start) else {
+    let (mut interval, mut ttl) = (None, Vec::<WithOption>::new());
+    while let Some((option, cut)) = find_option(&parser.tokens, start) {
+        let mut front = StatementParser::new(parser.source, parser.tokens[option].to_vec());
+        let is_repeated = if front.peek_words(&["RETAIN"]) {
+            interval.replace(retain_history(&mut front)?).is_some()
+        } else {
+            ttl.extend(options(&mut front)?);
+            ttl.split_last()
+                .is_some_and(|(last, earlier)| earlier.iter().any(|other| other.name == last.name))
+        };
+        front.expect_end()?;
+        if is_repeated {
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "conflicting or redundant options",
+            ));
+        }
+        parser.removed_option = parser
+            .tokens
+            .drain(cut)
+            .next()
+            .map(|first| first.span.start.column);
+    }
+    if interval.is_none() && ttl.is_empty() {
         return create::create(parser);
-    };
-    let mut front = StatementParser::new(parser.source, parser.tokens[option].to_vec());
-    let interval = retain_history(&mut front)?;
-    front.expect_end()?;
-    parser.removed_option = parser
-        .tokens
-        .drain(cut)
-        .next()
-        .map(|first| first.span.start.column);
-    if find_option(&parser.tokens, start).is_some() {
-        return Err(SqlError::new(
-            SqlState::SYNTAX_ERROR,
-            "conflicting or redundant options",
-        ));
     }
     parser.restart_at(start);
     Ok(match create::create(parser)? {
         unsupported @ Statement::Unsupported { .. } => unsupported,
-        create => Statement::Retain(Box::new(Retain::Create { create, interval })),
+        create => Statement::Retain(Box::new(Retain::Create {
+            create,
+            interval,
+            ttl,
+        })),
     })
 }
 
@@ -80,7 +94,7 @@ fn retain_history(parser: &mut StatementParser<'_>) -> Parse<String> {
     interval.map_err(|error| error.with_hint("Write RETAIN HISTORY FOR '1 hour'."))
 }
 
-/// The tokens of the option in a `WITH (...)` of the statement itself, and those to cut out with
+/// The tokens of such an option in a `WITH (...)` of the statement itself, and those to cut out with
 /// it: a comma, or the whole clause if it has no other option.
 fn find_option(tokens: &[TokenWithSpan], start: usize) -> Option<(Range<usize>, Range<usize>)> {
     let all: Vec<_> = tokens.iter().enumerate().skip(start).collect();
@@ -90,8 +104,9 @@ fn find_option(tokens: &[TokenWithSpan], start: usize) -> Option<(Range<usize>, 
     for (at, (end, token)) in all.iter().enumerate() {
         let ends_option = depth == 1 && matches!(token.token, Token::Comma | Token::RParen);
         if let Some(with) = with.filter(|_| ends_option)
-            && is(before + 1, "retain")
-            && is(before + 2, "history")
+            && (is(before + 1, "retain") && is(before + 2, "history")
+                || is(before + 1, "ttl")
+                || is(before + 1, "ttl_column"))
         {
             let (first, separator) = all[before];
             let cut = match (&separator.token, &token.token) {

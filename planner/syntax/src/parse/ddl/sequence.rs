@@ -39,6 +39,7 @@ pub(super) fn alter_sequence(parser: &mut StatementParser<'_>) -> Parse<Statemen
     if parser.accept(&["RENAME", "TO"]) {
         let to = parser.ident()?;
         return Ok(Statement::Rename(Rename {
+            swaps: false,
             kind: ObjectKind::Sequence,
             if_exists,
             name,
