@@ -88,6 +88,9 @@ enum Command {
     /// Nodes fail while they follow a PostgreSQL server: nothing may be lost, repeated or seen in
     /// halves.
     Source(source::Options),
+    /// Nodes and the target fail while a view is written back to PostgreSQL: the table there must
+    /// always equal the view at one time.
+    Sink(source::sink::Options),
     /// Random queries: the view, the interpreter and PostgreSQL must agree.
     Random(random::Options),
     /// Small transactions in every order of their steps: each outcome must be that of a serial
@@ -134,6 +137,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Mesh(options) => mesh::run(&options).await,
         Command::Upgrade(options) => upgrade::run(&options).await,
         Command::Migrations(options) => migrations::run(&options).await,
+        Command::Sink(options) => source::sink::run(&options).await,
         Command::Source(options) => source::run(&options).await,
         Command::Random(options) => random::run(&options).await,
         Command::Interleave(options) => interleave::run(&options).await,

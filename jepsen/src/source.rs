@@ -5,6 +5,8 @@
 //! No reader may see half an upstream transaction, or fewer transactions than before. After each
 //! fault the source has to go on, and at the end both sides are equal on every node.
 
+pub mod sink;
+
 use std::cell::Cell;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -57,6 +59,7 @@ pub struct Options {
 
 #[derive(Clone, Copy, Debug)]
 enum Victim {
+    SinkRunner,
     Runner,
     SourceLeader,
     ViewLeader,
@@ -68,6 +71,26 @@ enum Fault {
     Kill,
     Freeze,
     CutOff,
+}
+
+impl Fault {
+    fn begin(self, mesh: &mut Mesh, place: usize) -> Result<()> {
+        match self {
+            Fault::Kill => mesh.node_mut(place).kill9(),
+            Fault::Freeze => mesh.pause(place),
+            Fault::CutOff => (1..3).try_for_each(|step| mesh.cut(place, (place + step) % 3))?,
+        }
+        Ok(())
+    }
+
+    fn end(self, mesh: &mut Mesh, place: usize) -> Result<()> {
+        match self {
+            Fault::Kill => mesh.spawn(place)?,
+            Fault::Freeze => mesh.resume(place),
+            Fault::CutOff => mesh.heal()?,
+        }
+        Ok(block_in_place(|| mesh.wait_ready(PATIENCE))?)
+    }
 }
 
 pub async fn run(options: &Options) -> Result<()> {
@@ -90,23 +113,8 @@ pub async fn run(options: &Options) -> Result<()> {
 
 async fn check(options: &Options, seed: u64, server: &Postgres, mesh: &mut Mesh) -> Result<()> {
     let (upstream, writer) = (server.client().await, server.client().await);
-    upstream.batch_execute(UPSTREAM).await?;
-    let sql = mesh.sql(0).await?;
-    let port = server.port;
-    for statement in [
-        "create cluster ingest (workers 1, replication factor 2)",
-        &format!(
-            "create connection pg to postgres (host '127.0.0.1', port {port}, user 'postgres', database 'postgres')"
-        ),
-        "create source money in cluster ingest from postgres connection pg (publication 'money') for all tables",
-        BALANCE,
-        // Shows who leads that CLUSTER.
-        "create materialized view beside_source in cluster ingest as select count(*) from a",
-    ] {
-        sql.run(statement)
-            .await
-            .with_context(|| statement.to_owned())?;
-    }
+    set_up(server, &upstream, mesh).await?;
+
     let is_over = Cell::new(false);
     let targets = mesh.targets();
     let readers = try_join_all(targets.iter().map(|target| read(target, &is_over)));
@@ -143,6 +151,27 @@ async fn check(options: &Options, seed: u64, server: &Postgres, mesh: &mut Mesh)
     Ok(())
 }
 
+async fn set_up(server: &Postgres, upstream: &Client, mesh: &Mesh) -> Result<()> {
+    upstream.batch_execute(UPSTREAM).await?;
+    let sql = mesh.sql(0).await?;
+    let port = server.port;
+    for statement in [
+        "create cluster ingest (workers 1, replication factor 2)",
+        &format!(
+            "create connection pg to postgres (host '127.0.0.1', port {port}, user 'postgres', database 'postgres')"
+        ),
+        "create source money in cluster ingest from postgres connection pg (publication 'money') for all tables",
+        BALANCE,
+        // Shows who leads that CLUSTER.
+        "create materialized view beside_source in cluster ingest as select count(*) from a",
+    ] {
+        sql.run(statement)
+            .await
+            .with_context(|| statement.to_owned())?;
+    }
+    Ok(())
+}
+
 /// One fault. Returns how long the source stood still, unless it had to copy.
 async fn round(
     number: usize,
@@ -171,28 +200,16 @@ async fn round(
         sql.state(&format!("alter source money {refresh}")).await;
     }
     sleep(delay).await;
-    let others = [(place + 1) % 3, (place + 2) % 3];
-    let sql = mesh.sql(others[0]).await?;
+    let sql = mesh.sql((place + 1) % 3).await?;
     let began = Instant::now();
-    match fault {
-        Fault::Kill => mesh.node_mut(place).kill9(),
-        Fault::Freeze => mesh.pause(place),
-        Fault::CutOff => others
-            .iter()
-            .try_for_each(|other| mesh.cut(place, *other))?,
-    }
+    fault.begin(mesh, place)?;
     catch_up(upstream, &sql).await?;
     let took = began.elapsed();
     println!(
         "{number}: {fault:?} of {victim:?} during {}: goes on after {took:.2?}",
         refresh.unwrap_or("the stream")
     );
-    match fault {
-        Fault::Kill => mesh.spawn(place)?,
-        Fault::Freeze => mesh.resume(place),
-        Fault::CutOff => mesh.heal()?,
-    }
-    block_in_place(|| mesh.wait_ready(PATIENCE))?;
+    fault.end(mesh, place)?;
     Ok(refresh.is_none().then_some(took))
 }
 
@@ -201,12 +218,18 @@ async fn place_of(victim: Victim, mesh: &Mesh, sql: &Sql) -> Result<usize> {
     loop {
         let view = match victim {
             Victim::SourceLeader => "beside_source",
-            Victim::Runner | Victim::ViewLeader | Victim::EnvLeader => "balance",
+            Victim::Runner | Victim::SinkRunner | Victim::ViewLeader | Victim::EnvLeader => {
+                "balance"
+            }
         };
         let roles = mesh.roles(0, Some(view)).await.ok();
-        let runner = "select node_id from mz_internal.mz_source_statuses where name = 'money'";
+        let runner = if matches!(victim, Victim::SinkRunner) {
+            "select node_id from mz_internal.mz_sink_statuses"
+        } else {
+            "select node_id from mz_internal.mz_source_statuses where name = 'money'"
+        };
         let node = match victim {
-            Victim::Runner => sql
+            Victim::Runner | Victim::SinkRunner => sql
                 .one(runner)
                 .await
                 .ok()

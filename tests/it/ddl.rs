@@ -9,5 +9,6 @@ mod indexes;
 mod overlapping_ddl;
 mod rules;
 mod sequences;
+mod swaps;
 mod temporary;
 mod unique_indexes;

@@ -4,6 +4,7 @@ mod copy;
 mod copy_binary;
 mod copy_detect;
 mod copy_files;
+mod expiry;
 mod generators;
 mod loads;
 mod progress;

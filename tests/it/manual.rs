@@ -42,9 +42,11 @@ fn the_examples_of_the_readme_and_the_guides_run() {
         names.collect::<Vec<_>>(),
         [
             "console.md",
+            "dbt.md",
             "kafka.md",
             "live-results.md",
             "postgres.md",
+            "slow-query.md",
             "team-board.md",
             "terraform.md"
         ],

@@ -181,7 +181,11 @@ impl TableExpiry {
             }
         }
         if is_over {
-            let rest = Duration::from_micros(ttl.after_us / 10).clamp(REST_MIN, REST_MAX);
+            let rest = if ttl.months > 0 {
+                REST_MAX
+            } else {
+                Duration::from_micros(ttl.us / 10).clamp(REST_MIN, REST_MAX)
+            };
             self.pass = Pass::new(
                 table,
                 Some(now + rest.max((pass.futile * FUTILE_REST_FACTOR).min(FUTILE_REST_MAX))),

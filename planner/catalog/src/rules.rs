@@ -83,7 +83,9 @@ pub enum Attribute {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ttl {
     pub column: usize,
-    pub after_us: u64,
+    pub months: u32,
+    /// In addition to the months.
+    pub us: u64,
 }
 
 impl Ttl {

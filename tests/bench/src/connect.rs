@@ -1,7 +1,8 @@
 //! A source beside what PostgreSQL itself has for the purpose: `pg_dump | psql` for the first copy,
-//! and a logical subscriber for changes.
+//! and a logical subscriber for changes. Then the way back (`connect/sink.rs`).
 
 mod pgbench;
+mod sink;
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -117,6 +118,7 @@ pub async fn run(options: &Options) -> Result<()> {
             delay / commit
         );
     }
+    sink::measure(&servers, options, dir.path(), &mut goals).await?;
     println!(
         "load average {}, fdatasync p50 {:.0} us",
         load_average(),

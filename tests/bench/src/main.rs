@@ -14,6 +14,7 @@ mod catalog;
 mod conflicts;
 mod connect;
 mod etcd;
+mod expiry;
 mod goals;
 mod instructions;
 mod live;
@@ -67,6 +68,8 @@ enum Command {
     /// A source: its first copy against pg_dump, its changes against a PostgreSQL subscriber, and
     /// the time until a commit is in a view.
     Connect(connect::Options),
+    /// A webhook with a TTL takes rows: memory and disk must level off.
+    Expiry(expiry::Options),
     /// Resident memory while a small table with two views is updated again and again.
     Memory(memory::Options),
     /// Time from start to the first answer over a directory that a killed server left.
@@ -124,6 +127,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Reads(options) => reads::run(&options).await,
         Command::Conflicts(options) => conflicts::run(&options).await,
         Command::Catalog(options) => catalog::run(&options).await,
+        Command::Expiry(options) => expiry::run(&options).await,
         Command::Connect(options) => connect::run(&options).await,
         Command::Memory(options) => memory::run(&options).await,
         Command::Recovery(options) => recovery::run(&options).await,

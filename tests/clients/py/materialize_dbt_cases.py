@@ -7,6 +7,9 @@ Nothing here runs `dbt --version`, which asks PyPI for updates.
 import json
 import os
 import pathlib
+import re
+import shlex
+import shutil
 import tempfile
 from contextlib import closing
 
@@ -99,6 +102,30 @@ def docs_generate() -> None:
     eq(totals["metadata"]["comment"], "Sums of orders")
     eq([(column["type"], column["comment"]) for column in totals["columns"].values()], [("text", "Who"), ("bigint", None)])
     drop_schemas()
+
+
+@case("dbt-materialize.blue_green")
+def blue_green() -> None:
+    """Follows docs/guides/dbt.md, as a role without superuser."""
+    guide = (pathlib.Path(__file__).parents[3] / "docs/guides/dbt.md").read_text()
+    blocks = re.findall(r"```(\S+) ?(\S*)\n(.*?)```", guide, re.DOTALL)
+    for folder in ("models", "seeds"):
+        shutil.rmtree(project / folder)
+    totals = []
+    for language, name, text in blocks:
+        if name:
+            (project / name).parent.mkdir(exist_ok=True)
+            (project / name).write_text(text.replace("127.0.0.1", HOST).replace("6875", str(PORT)).replace("dbname: clusterd", f"dbname: {DB}"))
+        elif language == "sql":
+            sql(text.replace("database clusterd", f"database {DB}"))
+        else:
+            for line in text.splitlines():
+                dbt(*shlex.split(line, comments=True)[1:])
+                totals.append(sql("set role shop_reader; select total from reports.revenue"))
+    eq(totals, 4 * [[(30,)]] + 2 * [[(10,)]])
+    eq(sql("select name from mz_clusters where name like 'reports%'"), [("reports",)])
+    sql("drop schema reports cascade; drop cluster reports; drop table sales; revoke createcluster on system from shop_dbt")
+    sql("drop owned by shop_dbt, shop_reader; drop role shop_dbt, shop_reader")
 
 
 main()

@@ -102,6 +102,15 @@ impl Postgres {
         );
     }
 
+    pub fn target(&self) -> crate::Target {
+        crate::Target {
+            host: "127.0.0.1".to_owned(),
+            port: self.port,
+            user: "postgres".to_owned(),
+            dbname: "postgres".to_owned(),
+        }
+    }
+
     /// Writes a file of the data directory, such as `pg_hba.conf`.
     pub fn write_file(&self, name: &str, text: &str) {
         let path = self.folder.path().join("data").join(name);

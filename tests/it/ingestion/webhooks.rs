@@ -10,7 +10,7 @@ use crate::support::node::{Node, column, run};
 use crate::support::source_checks::{refused, status};
 
 /// Status and body of the answer.
-fn post(at: SocketAddr, source: &str, headers: &str, body: &str) -> (u16, String) {
+pub(super) fn post(at: SocketAddr, source: &str, headers: &str, body: &str) -> (u16, String) {
     let head = format!(
         "POST /api/webhook/clusterd/public/{source} HTTP/1.0\r\ncontent-length: {}",
         body.len()
@@ -18,7 +18,7 @@ fn post(at: SocketAddr, source: &str, headers: &str, body: &str) -> (u16, String
     http_request(at, &format!("{head}\r\n{headers}\r\n{body}")).expect("an answer")
 }
 
-fn added(rows: usize) -> (u16, String) {
+pub(super) fn added(rows: usize) -> (u16, String) {
     (200, format!("{{\"rows\":{rows}}}"))
 }
 

@@ -48,6 +48,18 @@ pub fn blocks(text: &str) -> Vec<CodeBlock> {
     blocks
 }
 
+/// Repeats each statement until it has the result that the page shows.
+pub async fn run_eventually(sql: &Sql, block: &CodeBlock) -> usize {
+    let mut compared = 0;
+    for example in examples(block) {
+        if let Some(shown) = example.result() {
+            soon(sql, &example.statement, &shown.line()).await;
+        }
+        compared += example.run(sql.client()).await;
+    }
+    compared
+}
+
 /// The two sessions of a reader who follows a page.
 pub struct Reader {
     first: Sql,
@@ -68,16 +80,7 @@ impl Reader {
         match block.info.as_str() {
             "sql" => run_block(self.first.client(), block).await,
             "sql second-session" => run_block(self.second.client(), block).await,
-            "sql eventually" => {
-                let mut compared = 0;
-                for example in examples(block) {
-                    if let Some(shown) = example.result() {
-                        soon(&self.first, &example.statement, &shown.line()).await;
-                    }
-                    compared += example.run(self.first.client()).await;
-                }
-                compared
-            }
+            "sql eventually" => run_eventually(&self.first, block).await,
             "sql endless" => {
                 let (sql, statement) = (node.sql().await, block.lines.join("\n"));
                 let stream = sql.client().copy_out(statement.as_str()).await;

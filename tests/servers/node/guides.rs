@@ -12,7 +12,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
 use crate::support::node::{Node, run};
 use crate::support::wait::PATIENCE;
-use examples::{CodeBlock, Reader, blocks, read, run_block};
+use examples::{CodeBlock, Reader, blocks, read, run_block, run_eventually};
 
 /// The blocks of a guide, with the address of the test's server in place of the one that it shows.
 fn guide(page: &str, shown: &str, address: &str) -> Vec<CodeBlock> {
@@ -23,19 +23,28 @@ fn guide(page: &str, shown: &str, address: &str) -> Vec<CodeBlock> {
 
 #[test]
 fn the_examples_of_the_guide_to_postgresql_run() {
+    run_beside_postgresql("docs/guides/postgres.md");
+}
+
+#[test]
+fn the_examples_of_the_guide_to_a_slow_query_run() {
+    run_beside_postgresql("docs/guides/slow-query.md");
+}
+
+fn run_beside_postgresql(page: &str) {
     run(async {
         let server = Postgres::start("");
-        let upstream = server.client().await;
+        let upstream = server.target().connect().await.expect("a session");
         let node = Node::start();
         let reader = Reader::connect(&node).await;
         let shown = "host 'localhost', port 5432";
         let address = format!("host '127.0.0.1', port {}", server.port);
         let mut compared = 0;
-        for block in guide("docs/guides/postgres.md", shown, &address) {
-            compared += if block.info == "sql upstream" {
-                run_block(&upstream, &block).await
-            } else {
-                reader.run(&node, &block).await
+        for block in guide(page, shown, &address) {
+            compared += match block.info.as_str() {
+                "sql upstream" => run_block(upstream.client(), &block).await,
+                "sql upstream eventually" => run_eventually(&upstream, &block).await,
+                _ => reader.run(&node, &block).await,
             };
         }
         assert!(compared > 0, "the guide shows no result");

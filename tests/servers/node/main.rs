@@ -5,7 +5,9 @@ const BINARY: &str = env!("CARGO_BIN_EXE_clusterd-connectors");
 
 mod backup;
 mod guides;
+mod http_sink;
 mod s3;
+mod sink_checks;
 mod sources;
 
 /// The helpers of `tests/it`.

@@ -6,6 +6,8 @@ mod failures;
 mod kafka;
 mod libpq;
 mod mysql;
+mod postgres_sink;
+mod recency;
 mod refusals;
 mod takeover;
 

@@ -86,6 +86,7 @@ impl<'p> RelationIndexes<'p> {
     /// The name of the index or the constraint; `None` for a view's own arrangement.
     pub fn name<'c>(&self, of: GlobalId, index: usize, catalog: &'c Catalog) -> Option<&'c str> {
         let id = match self.source(index) {
+            IndexSource::Table { id, .. } if *id == of => return Some("the index of its TTL"),
             IndexSource::Table { id, .. } => *id,
             IndexSource::Arrangement(arrangement) => arrangement.export,
         };

@@ -9,6 +9,7 @@ use catalog::rules::{Action, Ttl};
 use catalog::{Catalog, Item};
 use executor::prepare;
 use frontend::script::run_simple;
+use planner::statement::ddl::ttl::age_text;
 use repr::error::Result;
 use repr::format::to_text;
 use repr::{FormatCtx, PgTimestamp, SqlError, SqlType};
@@ -20,9 +21,10 @@ use std::sync::Arc;
 use syntax::name::quote;
 
 /// They override the settings of the role and the database.
-const SETTINGS: [(&str, &str); 11] = [
+const SETTINGS: [(&str, &str); 12] = [
     ("application_name", "expiry"),
     ("clusterd.execution", "auto"),
+    ("clusterd.isolation", "read committed"),
     ("DateStyle", "ISO, MDY"),
     ("default_transaction_read_only", "off"),
     ("idle_in_transaction_session_timeout", "0"),
@@ -143,13 +145,20 @@ impl Batch<'_> {
         })
     }
 
-    /// The newest value that has expired. The column's type reads the literal, so its index serves.
+    /// The newest value that has expired, as a constant of the column's type, so that its index serves.
     fn deadline(&self, now: PgTimestamp) -> String {
-        literal(
-            &SqlType::Timestamp(None),
-            repr::Datum::Timestamp(PgTimestamp(
-                now.0.saturating_sub_unsigned(self.ttl.after_us),
-            )),
+        let ty = &self.table.columns().unwrap_or_default()[self.ttl.column].ty;
+        let computed_in = if *ty == SqlType::Date {
+            SqlType::Timestamp(None)
+        } else {
+            ty.without_typmod()
+        };
+        let now = literal(&SqlType::Timestamp(None), repr::Datum::Timestamp(now));
+        format!(
+            "({now}::{} - interval '{}')::{}",
+            computed_in.base_name(),
+            age_text(self.ttl),
+            ty.base_name()
         )
     }
 

@@ -18,7 +18,7 @@ use syntax::ast::{ObjectKind, Retain, Statement};
 use syntax::error::unsupported_feature;
 use syntax::name::Name;
 
-const DAY_US: u64 = 86_400_000_000;
+pub(super) const DAY_US: u64 = 86_400_000_000;
 const KINDS_HINT: &str =
     "Tables, materialized views, indexes and sources with rows of their own can retain history.";
 

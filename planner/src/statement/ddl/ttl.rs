@@ -1,16 +1,15 @@
 //! The options TTL and TTL_COLUMN, with which rows expire. `server::expiry` deletes them.
 
-use super::create::duration_us;
-use super::retain::interval_text;
+use super::retain::{DAY_US, interval_text};
 use crate::session::SessionView;
 use crate::statement::connector::ingest::origin::text;
 use catalog::rules::{Attribute, DeclaredAttribute, Part, Rule, Ttl};
 use catalog::{Catalog, Column, Item};
-use repr::{Level, SqlError, SqlState, SqlType};
+use repr::{Datum, FormatCtx, Level, RowArena, SqlError, SqlState, SqlType};
 use syntax::ast::WithOption;
 
-const YEARS_MAX: u64 = 1000;
-const YEAR_US: u64 = 366 * 86_400_000_000;
+/// About 1,000 years.
+const TTL_US_MAX: i128 = 366_000 * DAY_US as i128;
 
 pub(super) fn is_ttl_option(option: &WithOption) -> bool {
     matches!(option.name.as_str(), "ttl" | "ttl_column")
@@ -19,7 +18,8 @@ pub(super) fn is_ttl_option(option: &WithOption) -> bool {
 /// The options of one statement. ALTER keeps the value of one that is missing.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TtlOptions {
-    after_us: Option<u64>,
+    /// Months and microseconds.
+    age: Option<(u32, u64)>,
     column: Option<String>,
 }
 
@@ -30,17 +30,8 @@ impl TtlOptions {
         options: &[WithOption],
     ) -> Result<Option<TtlOptions>, SqlError> {
         let value = |name| options.iter().rfind(|option| option.name == name).map(text);
-        let after_us = value("ttl")
-            .map(|text| duration_us(session, "TTL", text))
-            .transpose()?;
-        if after_us > Some(YEARS_MAX * YEAR_US) {
-            return Err(SqlError::new(
-                SqlState::INVALID_PARAMETER_VALUE,
-                format!("TTL can be at most {YEARS_MAX} years"),
-            ));
-        }
         let given = TtlOptions {
-            after_us,
+            age: value("ttl").map(parse_age).transpose()?,
             column: value("ttl_column").map(str::to_owned),
         };
         if given == TtlOptions::default() {
@@ -87,9 +78,9 @@ impl TtlOptions {
                 )),
             }
         });
-        let (Some(column), Some(after_us)) = (
+        let (Some(column), Some((months, us))) = (
             column.transpose()?.or(old.map(|old| old.column)),
-            self.after_us.or(old.map(|old| old.after_us)),
+            self.age.or(old.map(|old| (old.months, old.us))),
         ) else {
             return Err(refused(
                 SqlState::INVALID_PARAMETER_VALUE,
@@ -99,7 +90,7 @@ impl TtlOptions {
         rules.retain(|rule| rule.as_ttl().is_none());
         rules.push(Rule::Declared(DeclaredAttribute {
             part: Part::Table,
-            with: Attribute::Ttl(Ttl { column, after_us }),
+            with: Attribute::Ttl(Ttl { column, months, us }),
         }));
         Ok(())
     }
@@ -161,8 +152,46 @@ pub fn ttl_options(catalog: &Catalog, item: &Item) -> Vec<(&'static str, String)
     let ttl = catalog.rules.ttl_of(item.id).zip(item.columns());
     ttl.map_or(vec![], |(ttl, columns)| {
         vec![
-            ("ttl", interval_text(ttl.after_us)),
+            ("ttl", age_text(ttl)),
             ("ttl_column", columns[ttl.column].name.clone()),
         ]
     })
+}
+
+/// Months stay apart, because a year of 360 days would delete rows early.
+fn parse_age(text: &str) -> Result<(u32, u64), SqlError> {
+    if let Datum::Interval(age) = repr::format::parse_datum(
+        &SqlType::Interval,
+        text,
+        &FormatCtx::default(),
+        &RowArena::new(),
+    )? && (1000..=TTL_US_MAX).contains(&age.justified_usecs())
+        && let (Ok(months), Ok(us)) = (
+            age.months.try_into(),
+            repr::Interval { months: 0, ..age }
+                .justified_usecs()
+                .try_into(),
+        )
+    {
+        return Ok((months, us));
+    }
+    Err(SqlError::new(
+        SqlState::INVALID_PARAMETER_VALUE,
+        "TTL must be an interval from 1 millisecond to 1000 years",
+    ))
+}
+
+/// The TTL as the text of an interval.
+pub fn age_text(
+    Ttl {
+        months,
+        us,
+        column: _,
+    }: Ttl,
+) -> String {
+    let parts = [
+        (months > 0).then(|| format!("{months} month{}", if months == 1 { "" } else { "s" })),
+        (us > 0).then(|| interval_text(us)),
+    ];
+    Vec::from_iter(parts.into_iter().flatten()).join(" ")
 }

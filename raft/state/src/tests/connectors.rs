@@ -202,3 +202,27 @@ fn all_kinds_of_connectors_keep_their_bytes() {
     let bytes = repr::codec::encode(0, &all);
     assert_eq!((bytes.len(), xxh3_64(&bytes)), (415, 3081025710886411061));
 }
+
+#[test]
+fn the_sinks_and_the_ttl_of_level_3_keep_their_bytes() {
+    let table = catalog::sink::MirrorTable {
+        schema: "s".into(),
+        name: "t".into(),
+        replaces_rows: true,
+    };
+    let ttl = catalog::rules::Attribute::Ttl(catalog::rules::Ttl {
+        column: 2,
+        months: 1,
+        us: 7,
+    });
+    let all = (
+        System::Http,
+        SinkFormat::JsonRequests,
+        SinkFormat::Rows(table),
+        ttl,
+    );
+    assert_eq!(
+        repr::codec::encode(0, &all),
+        [0, 5, 2, 3, 1, b's', 1, b't', 1, 9, 2, 1, 7]
+    );
+}

@@ -9,6 +9,7 @@ use rdkafka::client::DefaultClientContext;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
 use super::{refused, status};
+use crate::sink_checks::sink_status;
 use crate::support::mesh::{form, sessions};
 use crate::support::node::{Node, all, column, run};
 use crate::support::wait::{PATIENCE, soon, until};
@@ -45,10 +46,6 @@ fn connection(broker: &Broker) -> String {
         "create connection kc to kafka (broker '{}', security protocol plaintext)",
         broker.address()
     )
-}
-
-fn sink_status(column: &str, name: &str) -> String {
-    format!("select {column} from mz_internal.mz_sink_statuses where name = '{name}'")
 }
 
 async fn soon_sent(sql: &Sql, sink: &str) {
@@ -622,5 +619,44 @@ fn a_sink_follows_constants_and_outlasts_errors_of_any_class() {
         let has_moved = sink_status(&format!("position > '{position}'"), "of_c");
         soon(&sql, &has_moved, "t").await;
         soon(&sql, "select data->>'id' from from_c", "7").await;
+    });
+}
+
+#[test]
+fn recent_reads_have_all_messages_until_they_expire() {
+    run(async {
+        let (broker, node) = (Broker::start(), Node::start());
+        create_topic(&broker, "log", 2).await;
+        let sql = node.sql_after(&connection(&broker)).await;
+        let (source, ttl) = (
+            "from kafka connection kc (topic 'log') key format text value format text include timestamp as at",
+            "(ttl = '1 day', ttl_column = 'at')",
+        );
+        refused(
+            &sql,
+            &[(
+                &format!("create source keyed {source} envelope upsert with {ttl}"),
+                "0A000",
+            )],
+        )
+        .await;
+        all(
+            &sql,
+            &[
+                &format!("create source log {source} with {ttl}"),
+                "set real_time_recency = on",
+                "set real_time_recency_timeout = 0",
+            ],
+        )
+        .await;
+        for count in ["1", "2", "3"] {
+            send(&broker, "log", &[(count, Some("x"))]);
+            assert_eq!(column(&sql, "select count(*) from log").await, count);
+        }
+        all(&sql, &["alter table log set (ttl = '1 ms')"]).await;
+        soon(&sql, "select count(*) from log", "0").await;
+        all(&sql, &["alter table log reset (ttl)"]).await;
+        send(&broker, "log", &[("4", Some("x"))]);
+        assert_eq!(column(&sql, "select count(*) from log").await, "1");
     });
 }

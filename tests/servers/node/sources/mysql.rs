@@ -39,6 +39,21 @@ fn tables_follow_the_binary_log() {
         server.execute("update shop.orders set state = 'paid'; insert into shop.orders values (3, 4, 'c', 'paid'); delete from shop.orders where id = 2");
         let sql = node.sql().await;
         soon(&sql, "select * from paid", "5.50").await;
+        let recent = node.sql_after("set real_time_recency = on").await;
+        for (total, after) in [
+            (7, "flush logs"),
+            (6, "insert into shop.keyless values (1)"),
+            (5, "create table shop.other (a int)"),
+            (4, "do 0"),
+        ] {
+            server.execute(&format!(
+                "update shop.orders set total = {total} where id = 3; {after}"
+            ));
+            assert_eq!(
+                column(&recent, "select * from paid").await,
+                format!("{}.50", total + 1)
+            );
+        }
         refused(
             &sql,
             &[

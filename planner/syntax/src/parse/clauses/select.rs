@@ -11,7 +11,8 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// `TABLE t` becomes `SELECT * FROM t`: sqlparser's own rule swallows the words that follow.
 pub(super) fn table_command(pass: &mut ClausePass<'_>) {
-    if query_may_begin(pass) {
+    // With a value it is an option of CREATE SINK.
+    if query_may_begin(pass) && matches!(pass.input.token(1), Token::Word(_)) {
         let span = pass.input.advance().span;
         for token in [
             Token::make_keyword("SELECT"),
