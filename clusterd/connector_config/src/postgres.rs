@@ -169,7 +169,7 @@ pub fn sink_table(
         key: sink.encoding.key.clone(),
         replaces_rows: table.replaces_rows,
         sink: super::sink_id(outside.state, id),
-        relation: sink.from,
+        as_of: sink.as_of,
     })
 }
 

@@ -141,7 +141,12 @@ fn runner_of(state: &State, source: GlobalId, tables: &[GlobalId]) -> Result<Opt
         else {
             return Ok(None);
         };
-        if copied.error.is_some() {
+        if copied.error.is_some()
+            || progress
+                .source
+                .as_ref()
+                .is_some_and(|source| source.status == "failed")
+        {
             let message = format!(
                 "table \"{}\" no longer follows its source",
                 name_of(catalog, table)

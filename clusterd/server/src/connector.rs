@@ -275,7 +275,7 @@ fn connector(adapter: &Arc<Adapter>, state: &State, item: &Item) -> Result<Arc<d
         Some(sink) => connector_config::sink(
             outside,
             item,
-            Arc::new(feed::SinkFeed::new(adapter, item.id, sink.from)),
+            Arc::new(feed::SinkFeed::new(adapter, item.id, sink.as_of)),
         ),
         None => {
             let part = adapter.clusters.memory_limit_bytes() / TRANSACTION_PART;

@@ -198,8 +198,7 @@ impl TableExpiry {
 
 /// Whether a smaller batch may succeed.
 fn may_be_of_one_row(error: &SqlError) -> bool {
-    ["22", "23", "40", "54"]
-        .iter()
-        .any(|class| error.sqlstate.as_str().starts_with(class))
+    error.may_be_of_a_row()
+        || error.sqlstate.as_str().starts_with("40")
         || [SqlState::LOCK_NOT_AVAILABLE, SqlState::OUT_OF_MEMORY].contains(&error.sqlstate)
 }

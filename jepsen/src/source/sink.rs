@@ -32,7 +32,7 @@ const ACCOUNTS: &str = "create materialized view accounts with (retain history f
   select id, sum(n) as n, sum(moves) as moves from (select id, n, 0 as moves from a union all select id + 100, n, 0 from b
     union all select -1, 0, count(*) from moves union all select -2 - count(*) / 20, 0, 0 from moves) t group by id";
 const DIGEST: &str = "md5(string_agg(id || ':' || n || ':' || moves, ' ' order by id))";
-/// So many states of the table are compared with the view's history after each fault.
+/// The number of states of the table that are compared with the view's history after each fault.
 const COMPARED_PER_ROUND: usize = 50;
 
 #[derive(Args)]
@@ -42,12 +42,15 @@ pub struct Options {
     /// How many faults. The first five are one of each kind.
     #[arg(long, default_value_t = 100)]
     rounds: usize,
+    /// Every fault freezes the runner, and delays its transaction until a successor has written.
+    #[arg(long)]
+    only_late_transactions: bool,
     #[arg(long)]
     seed: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Trouble {
+enum SinkFault {
     Node(Fault, Victim),
     TargetCrash,
     /// The runner freezes, and its transaction arrives after those of its successor.
@@ -74,14 +77,14 @@ pub async fn run(options: &Options) -> Result<()> {
     );
     let dir = tempfile::tempdir()?;
     let mut mesh = Mesh::form(&options.binary, dir.path(), 3).await?;
-    let done = check(options.rounds, seed, &mut mesh).await;
+    let done = check(options, seed, &mut mesh).await;
     if done.is_err() {
         println!("the nodes printed (end):\n{}", mesh.output_ends());
     }
     done.with_context(|| format!("seed {seed}"))
 }
 
-async fn check(rounds: usize, seed: u64, mesh: &mut Mesh) -> Result<()> {
+async fn check(options: &Options, seed: u64, mesh: &mut Mesh) -> Result<()> {
     let [first, mut second] =
         block_in_place(|| ["", "-c synchronous_commit=on"].map(Postgres::start));
     let bank = Bank {
@@ -100,10 +103,14 @@ async fn check(rounds: usize, seed: u64, mesh: &mut Mesh) -> Result<()> {
     let (writer, nodes) = (first.client().await, mesh.targets());
     let faults = async {
         let (mut rng, mut compared) = (StdRng::seed_from_u64(seed), 0);
-        for round in 0..rounds {
-            let trouble = choose(round, &mut rng);
-            println!("{}: {trouble:?}", round + 1);
-            bank.survive(trouble, mesh, &mut second).await?;
+        for round in 0..options.rounds {
+            let kind = if options.only_late_transactions {
+                SinkFault::LateTransaction
+            } else {
+                choose(round, &mut rng)
+            };
+            println!("{}: {kind:?}", round + 1);
+            bank.survive(kind, mesh, &mut second).await?;
             compared += bank.compare_history(&mesh.sql(0).await?).await?;
         }
         bank.is_over.set(true);
@@ -134,7 +141,7 @@ async fn check(rounds: usize, seed: u64, mesh: &mut Mesh) -> Result<()> {
     Ok(())
 }
 
-fn choose(round: usize, rng: &mut StdRng) -> Trouble {
+fn choose(round: usize, rng: &mut StdRng) -> SinkFault {
     let victims = [
         Victim::SinkRunner,
         Victim::Runner,
@@ -151,33 +158,28 @@ fn choose(round: usize, rng: &mut StdRng) -> Trouble {
         )
     };
     [
-        Trouble::LateTransaction,
-        Trouble::TargetCrash,
-        Trouble::Node(Fault::Kill, victim),
-        Trouble::Node(Fault::Freeze, victim),
-        Trouble::Node(Fault::CutOff, victim),
+        SinkFault::LateTransaction,
+        SinkFault::TargetCrash,
+        SinkFault::Node(Fault::Kill, victim),
+        SinkFault::Node(Fault::Freeze, victim),
+        SinkFault::Node(Fault::CutOff, victim),
     ][kind]
 }
 
 impl Bank {
-    async fn survive(
-        &self,
-        trouble: Trouble,
-        mesh: &mut Mesh,
-        target: &mut Postgres,
-    ) -> Result<()> {
+    async fn survive(&self, kind: SinkFault, mesh: &mut Mesh, target: &mut Postgres) -> Result<()> {
         self.until_table_moves().await?;
-        if let Some((fault, victim)) = match trouble {
-            Trouble::Node(fault, victim) => Some((fault, victim)),
-            Trouble::LateTransaction => Some((Fault::Freeze, Victim::SinkRunner)),
-            Trouble::TargetCrash => None,
+        if let Some((fault, victim)) = match kind {
+            SinkFault::Node(fault, victim) => Some((fault, victim)),
+            SinkFault::LateTransaction => Some((Fault::Freeze, Victim::SinkRunner)),
+            SinkFault::TargetCrash => None,
         } {
             let place = place_of(victim, mesh, &mesh.sql(0).await?).await?;
-            let held = match trouble {
-                Trouble::LateTransaction => {
+            let held = match kind {
+                SinkFault::LateTransaction => {
                     Some(timeout(PATIENCE, self.relay.hold_transaction()).await??)
                 }
-                Trouble::Node(..) | Trouble::TargetCrash => None,
+                SinkFault::Node(..) | SinkFault::TargetCrash => None,
             };
             fault.begin(mesh, place)?;
             self.until_table_moves().await?;

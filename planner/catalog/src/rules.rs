@@ -90,15 +90,19 @@ pub struct Ttl {
 
 impl Ttl {
     /// The columns by which expiry orders the rows. The table has an index on them, whose id is
-    /// the table's own. The primary key lets a batch end among rows of one time.
+    /// the table's own. A key without NULLs lets a batch end among rows of one time.
     pub fn order(self, table: &crate::Item) -> Vec<usize> {
-        let primary = crate::item::keys_of(table)
+        let columns = table.columns().unwrap_or_default();
+        let keys = crate::item::keys_of(table)
             .iter()
-            .filter(|key| key.kind.is_primary())
+            .filter(|key| key.columns.iter().all(|at| !columns[*at].nullable));
+        let key = keys
+            .min_by_key(|key| !key.kind.is_primary())
+            .into_iter()
             .flat_map(|key| &key.columns);
         [self.column]
             .into_iter()
-            .chain(primary.copied().filter(|column| *column != self.column))
+            .chain(key.copied().filter(|column| *column != self.column))
             .collect()
     }
 }

@@ -54,9 +54,9 @@ fn rows_that_cannot_be_deleted_do_not_keep_the_others() {
     run(async {
         let node = Node::start();
         let sql = node.sql().await;
-        all(&sql, &["create table t (id int primary key, at date)", "insert into t select generate_series(1, 20), '2020-01-01'",
-            "create table refusing (id int references t); insert into refusing values (2)",
-            "create table child (id int primary key references t on delete cascade); insert into child values (3), (4)",
+        all(&sql, &["create table t (id int not null unique, at date)", "insert into t select generate_series(1, 20), '2020-01-01'",
+            "create table refusing (id int references t (id)); insert into refusing values (2)",
+            "create table child (id int primary key references t (id) on delete cascade); insert into child values (3), (4)",
             "create table grandchild (id int references child); insert into grandchild values (4)",
             "alter table t enable row level security, force row level security", &format!("alter table t set {TTL}")]).await;
         soon(&sql, IDS, "2 4").await;

@@ -5,7 +5,7 @@
 //! raises the row's epoch, which every transaction checks before it commits.
 //!
 //! Where changes cannot bring the table up to date, the sink copies a new snapshot: if its history
-//! is gone, if it reads another relation now, or if the table lacks rows that it has written.
+//! is gone, if it reads another relation now, or if the table was altered or lacks rows.
 
 mod changes;
 mod copy;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use host::{BoxFuture, Clock};
-use repr::{GlobalId, SqlType};
+use repr::{SqlType, Timestamp};
 
 use super::wire::{Connection, Purpose};
 use super::{Upstream, slot};
@@ -44,8 +44,8 @@ pub struct SinkTable {
     pub replaces_rows: bool,
     /// Identifies the environment and the sink.
     pub sink: String,
-    /// The relation that the sink reads.
-    pub relation: GlobalId,
+    /// When the sink has got its relation and its columns.
+    pub as_of: Timestamp,
     /// The table must be in none of them.
     pub publications: Vec<FollowedPublication>,
 }
@@ -130,11 +130,16 @@ impl SinkTable {
                     .detail
                     .map(|detail| format!(" ({detail})"))
                     .unwrap_or_default();
-                let hint = (error.sqlstate == "55P03")
-                    .then(|| "pg_locks there shows the session that holds the lock.".to_owned());
+                let hint = match error.sqlstate.as_str() {
+                    "55P03" => Some("pg_locks there shows the session that holds the lock."),
+                    "23503" | "23505" => {
+                        Some("If the relation's rows satisfy the constraint, make it DEFERRABLE.")
+                    }
+                    _ => None,
+                };
                 (
                     format!("cannot write to {table}: {}{detail}", error.message),
-                    error.hint.or(hint),
+                    error.hint.or(hint.map(str::to_owned)),
                 )
             }
             SinkError::Connection(Error::SlotBusy { .. }) => {
@@ -179,7 +184,7 @@ impl Sink {
         &'a self,
         run: Run<'a>,
         is_new: bool,
-    ) -> Result<(Writer<'a>, u64), SinkError> {
+    ) -> Result<(Writer<'a>, Timestamp), SinkError> {
         let table = &self.table;
         let mut connection = table.connect(run.clock).await?;
         if !fault_injection::is("h141") {
@@ -199,12 +204,12 @@ impl Sink {
         if own.is_none() {
             target.check_may_replace(&mut connection).await?;
         }
-        let (relation, upper) = own.map_or((table.relation, 0), |row| (row.relation, row.upper));
+        let (version, upper) = own.map_or((String::new(), 0), |row| (row.version, row.upper));
         let epoch = progress
-            .raise_epoch(&mut connection, &target, relation, upper)
+            .raise_epoch(&mut connection, &target, &version, upper)
             .await?;
         connection.query("commit").await?;
-        let goes_on = relation == table.relation && !self.needs_snapshot.load(Ordering::Relaxed);
+        let goes_on = version == target.version() && !self.needs_snapshot.load(Ordering::Relaxed);
         Ok((
             Writer::new(self, run.clock, connection, target, progress, epoch),
             if goes_on { upper } else { 0 },

@@ -257,14 +257,14 @@ impl Connection {
         frontend::execute("", 0, &mut self.output).map_err(invalid)
     }
 
-    /// Runs the queued statements in one round trip, and returns how many rows each has changed.
-    pub(super) async fn run_queued(&mut self) -> Result<Vec<usize>, Error> {
+    /// Starts the queued statements. [`Connection::row_counts`] waits for them.
+    pub(super) async fn send_queued(&mut self) -> Result<(), Error> {
         frontend::sync(&mut self.output);
-        self.row_counts().await
+        self.flush().await
     }
 
-    async fn row_counts(&mut self) -> Result<Vec<usize>, Error> {
-        self.flush().await?;
+    /// The number of rows that each of the sent statements has changed.
+    pub(super) async fn row_counts(&mut self) -> Result<Vec<usize>, Error> {
         let mut counts = vec![];
         loop {
             match self.receive_known().await? {
@@ -293,9 +293,11 @@ impl Connection {
         }
     }
 
-    pub(super) async fn end_copy_in(&mut self) -> Result<(), Error> {
+    /// Returns the number of rows that were stored.
+    pub(super) async fn end_copy_in(&mut self) -> Result<usize, Error> {
         frontend::copy_done(&mut self.output);
-        self.row_counts().await.map(drop)
+        self.flush().await?;
+        Ok(self.row_counts().await?.iter().sum())
     }
 
     /// Begins COPY ... TO STDOUT. Its data follows by [`Connection::copied`].

@@ -166,7 +166,7 @@ pub fn check_keeps_sinks(catalog: &Catalog, ops: &[CatalogOp]) -> Result<()> {
             );
             return Err(
                 SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-                    .with_hint("Drop the sink first, and create it again with a new topic."),
+                    .with_hint("Drop the sink first, and create it again afterwards."),
             );
         }
     }

@@ -31,7 +31,6 @@ use session::statement::prepared::Prepared;
 use session::transaction::failure::Failure;
 use std::borrow::Cow;
 use std::sync::Arc;
-use syntax::ast::Statement;
 
 pub(super) async fn execute(
     attempt: &mut Attempt<'_>,
@@ -244,14 +243,32 @@ async fn recent_point(
         // The statements of a round share its read point.
         return Err(Failure::LeavesRound(ContentionKey::CATALOG));
     }
-    let current = current_plan(attempt, prepared, &point)?;
+    let mut current = current_plan(attempt, prepared, &point)?;
+    let mut ddl = current.compiled.plan().and_then(|plan| {
+        if let Plan::Ddl(ddl) = plan {
+            Some(ddl)
+        } else {
+            None
+        }
+    });
+    if let Some(DdlPlan::CreateRetaining { create, .. }) = ddl {
+        ddl = Some(create);
+    }
+    match ddl {
+        Some(DdlPlan::CreateTableFromPrepared { name, .. }) => {
+            let query = attempt.statements().get(name)?.clone();
+            current = current_plan(attempt, &query, &point)?;
+        }
+        Some(DdlPlan::CreateTableAs(_)) | None => {}
+        // Other DDL reads no rows.
+        Some(_) => return Ok(point),
+    }
     let catalog = Arc::clone(attempt.txn.view(&point).0.catalog());
-    let reads_rows = match current.compiled.plan() {
-        Some(Plan::Ddl(_)) => matches!(*current.source.statement, Statement::CreateTableAs(_)),
-        Some(Plan::Query(QueryPlan::Explain(_))) => false,
-        Some(_) | None => true,
-    };
-    if reads_rows && wait_for_sources(attempt, &current.needs, &catalog).await? {
+    let is_explained = matches!(
+        current.compiled.plan(),
+        Some(Plan::Query(QueryPlan::Explain(_)))
+    );
+    if !is_explained && wait_for_sources(attempt, &current.needs, &catalog).await? {
         return Ok(statement_read_point(attempt).await?);
     }
     Ok(point)

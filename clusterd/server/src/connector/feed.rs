@@ -35,14 +35,14 @@ type Updates = Vec<(Timestamp, Row, Diff)>;
 pub(super) struct SinkFeed {
     adapter: Arc<Adapter>,
     sink: GlobalId,
-    /// The feed ends when the sink gets another one.
-    relation: GlobalId,
+    /// The feed ends when SET FROM changes it.
+    sink_as_of: Timestamp,
 }
 
 impl SinkFeed {
-    pub fn new(adapter: &Arc<Adapter>, sink: GlobalId, relation: GlobalId) -> SinkFeed {
+    pub fn new(adapter: &Arc<Adapter>, sink: GlobalId, sink_as_of: Timestamp) -> SinkFeed {
         SinkFeed {
-            relation,
+            sink_as_of,
             adapter: Arc::clone(adapter),
             sink,
         }
@@ -55,7 +55,7 @@ impl SinkInput for SinkFeed {
         let mut reader = Reader {
             adapter: Arc::clone(&self.adapter),
             sink: self.sink,
-            relation: self.relation,
+            sink_as_of: self.sink_as_of,
             start,
             began: self.adapter.env.storage().view().last_ts(),
             begins_snapshot: false,
@@ -117,7 +117,7 @@ struct Span {
 struct Reader {
     adapter: Arc<Adapter>,
     sink: GlobalId,
-    relation: GlobalId,
+    sink_as_of: Timestamp,
     start: FeedStart,
     /// A mirror gets the changes up to this time together, since they may mend a row that it was refused.
     began: Timestamp,
@@ -273,9 +273,7 @@ impl Reader {
         batch.end = match self.repeated_end() {
             Some(last) if batch.upper <= last => BatchEnd::Incomplete,
             Some(_) => BatchEnd::Closed,
-            None if self.start.is_mirror && (1..=self.began).contains(&batch.upper) => {
-                BatchEnd::MoreFollows
-            }
+            None if self.start.is_mirror && batch.upper <= self.began => BatchEnd::MoreFollows,
             None => batch.end,
         };
         self.upper = batch.upper;
@@ -306,7 +304,7 @@ impl Reading {
         let item = catalog.item(id).ok_or_else(SqlError::conflict)?;
         let sink = item
             .sink()
-            .filter(|sink| sink.from == reader.relation)
+            .filter(|sink| sink.as_of == reader.sink_as_of)
             .ok_or_else(SqlError::conflict)?;
         let (start, text) = statement(&catalog, item, sink, span).ok_or_else(SqlError::conflict)?;
         let mut session = Session::enter(Arc::clone(adapter), login, start)?;
@@ -326,6 +324,7 @@ impl Reading {
             return Err(SqlError::internal("SUBSCRIBE without a subscription"));
         };
         check_same(adapter, &catalog, sink, &subscription)?;
+        check_no_policy(adapter.env.storage().view().catalog(), item, sink)?;
         Ok(Reading {
             subscription,
             session,
@@ -362,7 +361,7 @@ impl Reading {
                 ),
                 (Some(Datum::MzTimestamp(time)), _, Some(Datum::Int64(diff))) => {
                     let is_next = self.updates.last().is_some_and(|(last, ..)| *last < time);
-                    let update = (time, Row::pack(datums.take(self.arity)), diff);
+                    let update = (time, datums.take_packed(self.arity).to_row(), diff);
                     let upper = if self.divided == Some(time) {
                         Some(0)
                     } else {
@@ -462,4 +461,18 @@ fn check_same(
         )
         .with_hint("Drop the sink and create it again."))
     }
+}
+
+/// Policies would hide the deletion of rows that the sink has sent.
+fn check_no_policy(catalog: &Catalog, item: &Item, sink: &Sink) -> Result<()> {
+    if !catalog.restricts(item.owner, sink.from) {
+        return Ok(());
+    }
+    Err(SqlError::new(
+        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        "row-level security applies to the owner of the sink",
+    )
+    .with_hint(
+        "Give the sink an owner that bypasses the policies. It then goes on where it has stopped.",
+    ))
 }

@@ -142,10 +142,14 @@ impl<'a> AccessMode<'a> {
             DdlPlan::Role(plan) => writes(plan.tag),
             DdlPlan::External(plan) => writes(plan.tag),
             // The upstream server is asked meanwhile.
-            DdlPlan::CreateSink(_) => AccessMode {
-                alone: Some("CREATE SINK"),
-                ..writes("CREATE SINK")
-            },
+            DdlPlan::CreateSink(item) => {
+                let is_new = item.sink().is_some_and(|sink| sink.as_of == 0);
+                let tag = if is_new { "CREATE SINK" } else { "ALTER SINK" };
+                AccessMode {
+                    alone: Some(tag),
+                    ..writes(tag)
+                }
+            }
             DdlPlan::Ingest(plan) => AccessMode {
                 alone: Some(plan.tag),
                 ..writes(plan.tag)

@@ -92,8 +92,9 @@ pub(crate) fn set_from(
         sent: sent_columns(from)?,
         ..old.clone()
     };
-    let names = Vec::from_iter(old.encoding.key.iter().map(|at| old.sent[*at].name.clone()));
+    let names = key_names(old);
     sink.encoding.key = places_of(&names, &sink.sent)?;
+    check_key_stays(session.catalog, item, from)?;
     let mut item = Item {
         depends_on: [from.id, sink.connection].into(),
         kind: ItemKind::Sink(Box::new(sink)),
@@ -150,9 +151,7 @@ fn key_of(create: &CreateSink, from: &Item, sent: &[Column]) -> Result<Vec<usize
             "ENVELOPE UPSERT needs a KEY",
         ));
     }
-    let desc = item_desc(from).unwrap_or_default();
-    let is_covered = |unique: &Vec<usize>| unique.iter().all(|at| names.contains(&desc.names[*at]));
-    if desc.keys.iter().any(is_covered) {
+    if is_unique(from, &names) {
         Ok(key)
     } else {
         Err(SqlError::new(
@@ -164,6 +163,51 @@ fn key_of(create: &CreateSink, from: &Item, sent: &[Column]) -> Result<Vec<usize
              ENFORCED: the sink then fails when a key occurs twice.",
         ))
     }
+}
+
+fn key_names(sink: &Sink) -> Vec<String> {
+    sink.encoding
+        .key
+        .iter()
+        .map(|at| sink.sent[*at].name.clone())
+        .collect()
+}
+
+fn is_unique(relation: &Item, names: &[String]) -> bool {
+    let desc = item_desc(relation).unwrap_or_default();
+    desc.keys
+        .iter()
+        .any(|unique| unique.iter().all(|at| names.contains(&desc.names[*at])))
+}
+
+/// Refuses a new relation or definition in which the key of an UPSERT sink is no longer known to be
+/// unique. Released versions allow that below sinks to Kafka.
+pub(crate) fn check_key_stays(
+    before: &Catalog,
+    reader: &Item,
+    relation: &Item,
+) -> Result<(), SqlError> {
+    let Some(sink) = reader.sink().filter(|sink| {
+        sink.encoding.envelope == Envelope::Upsert && sink.kind() != SinkKind::Kafka
+    }) else {
+        return Ok(());
+    };
+    let names = key_names(sink);
+    if is_unique(relation, &names)
+        || !before
+            .item(sink.from)
+            .is_some_and(|old| is_unique(old, &names))
+    {
+        return Ok(());
+    }
+    let message = format!(
+        "the key of sink \"{}\" would not be known to be unique in \"{}\"",
+        reader.name, relation.name
+    );
+    Err(
+        SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+            .with_hint("Drop the sink first, and create it again with KEY (...) NOT ENFORCED."),
+    )
 }
 
 fn places_of(names: &[String], sent: &[Column]) -> Result<Vec<usize>, SqlError> {

@@ -24,7 +24,7 @@ use crate::names::Relation;
 use crate::plans::AlterLocking;
 use crate::plans::{AddedColumn, AlterPlan, DdlPlan, DropPlan, Plan, SequenceChanges};
 use crate::session::SessionView;
-use crate::statement::connector::sink::set_from;
+use crate::statement::connector::sink::{check_key_stays, set_from};
 use crate::statement::ddl::drop::drop_cascade;
 use crate::statement::ddl::rules::{check_rules_known, dependents};
 use crate::statement::ddl::temporary::check_defaults_last;
@@ -424,6 +424,10 @@ fn finish_draft(
     let mut after = draft.catalog(before);
     if let Some(item) = after.item(draft.item.id) {
         check_defaults_last(session, item)?;
+        let mut staying = before
+            .dependents_of(item.id)
+            .filter(|reader| draft.broken.iter().all(|(id, _)| *id != reader.id));
+        staying.try_for_each(|reader| check_key_stays(before, reader, item))?;
     }
     let passes = match after.item(draft.item.id) {
         Some(item) => {

@@ -132,6 +132,14 @@ fn unfit_tables_and_loops_are_refused() {
         )
         .await;
         for (table, expected) in [
+            (
+                "(id numeric(8, -2) primary key, v numeric)",
+                "has type numeric(8,-2)",
+            ),
+            (
+                "(id int primary key, v numeric, parent int references t on delete cascade)",
+                "foreign key to itself",
+            ),
             ("(id int primary key)", "has no column \"v\""),
             (
                 "(id int primary key, v numeric(4, 2))",
@@ -189,6 +197,7 @@ fn unfit_tables_and_loops_are_refused() {
                 (&sink("second", "t", "table 't', replace rows"), "42710"),
                 (&sink("second", "t", "table 'missing.t'"), "55000"),
                 (&sink("second", "t", "table 'a.b.c'"), "42601"),
+                ("alter table t drop constraint t_pkey", "2BP01"),
                 (
                     &sink("second", "t", "table 'u'").replace("upsert", "debezium"),
                     "0A000",
@@ -253,11 +262,21 @@ fn the_status_names_a_cause_and_the_sink_goes_on_without_it() {
         all(&sql, &["insert into t values (3, -1)"]).await;
         soon_stalled(&sql, "positive").await;
         all(&sql, &["update t set v = 3 where id = 3"]).await;
-        for damage in ["", "truncate t", "drop table t"] {
+        for damage in [
+            "",
+            "delete from t",
+            "alter table t drop v, add v numeric",
+            "drop table t",
+        ] {
             all(&target, &[damage]).await;
             all(&sql, &[change]).await;
             soon_same(&sql, &target, ROWS).await;
         }
+        all(&sql, &["create role restricted; grant select on t to restricted; alter sink s owner to restricted",
+"alter table t enable row level security; create policy one on t using (id = 1)", "alter sink s rename to r", "alter sink r rename to s", "delete from t where id = 2"]).await;
+        soon_stalled(&sql, "row-level security").await;
+        all(&sql, &["alter role restricted bypassrls"]).await;
+        soon_same(&sql, &target, ROWS).await;
         server.stop();
         all(&sql, &[change]).await;
         soon_stalled(&sql, "cannot connect").await;
@@ -269,5 +288,32 @@ fn the_status_names_a_cause_and_the_sink_goes_on_without_it() {
         )
         .await;
         soon(&sql, &sink_status("status", "s"), "running").await;
+    });
+}
+
+#[test]
+fn a_partitioned_table_gets_all_rows_or_none() {
+    run(async {
+        let (server, _, _node, sql) = connected("create table t (id int primary key, v int) partition by range (id);
+            create table part partition of t default; create unique index on part (v);
+            create function skip() returns trigger language plpgsql as 'begin return null; end';
+            create trigger skip before insert on t for each row when (new.id = 2) execute function skip()").await;
+        let target = server.target().connect().await.expect("a session");
+        all(
+            &sql,
+            &[
+                "create table t (id int primary key, v int)",
+                "insert into t values (1, 1), (2, 2)",
+                &sink("s", "t", "table 't'"),
+            ],
+        )
+        .await;
+        refused(&sql, &[(&sink("second", "t", "table 'part'"), "55000")]).await;
+        soon_stalled(&sql, "1 rows instead of 2").await;
+        all(&target, &["drop function skip cascade"]).await;
+        for change in ["", "update t set v = 3 - v"] {
+            all(&sql, &[change]).await;
+            soon_same(&sql, &target, ROWS).await;
+        }
     });
 }

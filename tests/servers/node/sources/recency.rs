@@ -109,6 +109,11 @@ fn a_transaction_keeps_its_snapshot_and_a_stopped_source_is_an_error() {
             ],
         )
         .await;
-        assert_eq!(sql.state("table total").await, "57014");
+        for read in [
+            "table total",
+            "prepare q as table t; create table x with (retain history for '1h') as execute q",
+        ] {
+            assert_eq!(sql.state(read).await, "57014");
+        }
     });
 }

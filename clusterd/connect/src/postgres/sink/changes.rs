@@ -20,6 +20,8 @@ use super::table::TargetTable;
 
 /// The size of the rows of one statement. PostgreSQL unpacks its arrays in memory.
 const STATEMENT_BYTES: usize = 1 << 20;
+/// For many more rows PostgreSQL would scan the whole table in each statement.
+const STATEMENT_ROWS: usize = 1000;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Operation {
@@ -42,12 +44,10 @@ pub(super) fn group(
     table: &TargetTable<'_>,
     updates: impl Iterator<Item = (Row, Diff)>,
 ) -> Result<Vec<RowGroup>, SinkError> {
+    let mut index_order = table.index_order();
     let mut keyed = Vec::from_iter(updates.map(|(row, diff)| {
-        (
-            Row::pack(table.key().iter().map(|at| row.column(*at))),
-            row,
-            diff,
-        )
+        let key = Row::pack(table.key().iter().map(|at| row.column(*at)));
+        ((index_order(&row), key), row, diff)
     }));
     keyed.sort_unstable();
     keyed.dedup_by(|next, kept| {
@@ -71,7 +71,7 @@ pub(super) fn group(
         let alike = groups.entry((operation, nulls.clone())).or_default();
         match alike
             .last_mut()
-            .filter(|group| group.bytes < STATEMENT_BYTES)
+            .filter(|group| group.bytes < STATEMENT_BYTES && group.rows.len() < STATEMENT_ROWS)
         {
             Some(group) => {
                 group.bytes += row.byte_len();

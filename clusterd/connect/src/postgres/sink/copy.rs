@@ -9,8 +9,10 @@ use std::fmt::{self, Write};
 use repr::format::write_text;
 use repr::{FormatCtx, Row, Timestamp};
 
+use super::SinkError;
 use super::table::TargetTable;
 use crate::Error;
+use crate::postgres::inspect::{number, one};
 use crate::postgres::wire::Connection;
 
 const STAGING_TABLE: &str = "pg_temp.clusterd_snapshot";
@@ -21,6 +23,7 @@ pub(super) struct SnapshotCopy {
     is_staged: bool,
     /// The time of the first row.
     time: Option<Timestamp>,
+    rows: usize,
     lines: String,
     format: FormatCtx,
 }
@@ -45,6 +48,7 @@ impl SnapshotCopy {
         Ok(SnapshotCopy {
             is_staged,
             time: None,
+            rows: 0,
             lines: String::new(),
             format: FormatCtx::default(),
         })
@@ -76,6 +80,7 @@ impl SnapshotCopy {
             }
             self.lines.push('\t');
         }
+        self.rows += 1;
         self.lines.pop();
         self.lines.push('\n');
         if self.lines.len() >= MESSAGE_BYTES {
@@ -89,11 +94,20 @@ impl SnapshotCopy {
         self,
         table: &TargetTable<'_>,
         connection: &mut Connection,
-    ) -> Result<(), Error> {
+    ) -> Result<(), SinkError> {
         connection.send_data(self.lines.as_bytes()).await?;
-        connection.end_copy_in().await?;
+        let mut stored = connection.end_copy_in().await?;
         if self.is_staged {
-            connection.query_unlimited(&merge_sql(table)).await?;
+            stored = number(
+                &one(connection.query_unlimited(&merge_sql(table)).await?)?,
+                0,
+            )?;
+        }
+        if stored != self.rows {
+            return Err(SinkError::unfit(
+                format!("would have {stored} rows instead of {}", self.rows),
+                "Look for a trigger or a rule there that skips or adds rows.",
+            ));
         }
         Ok(())
     }
@@ -119,11 +133,12 @@ fn merge_sql(table: &TargetTable<'_>) -> String {
         same_key.clone()
     };
     format!(
-        "create unique index on {STAGING_TABLE} ({key}) nulls not distinct;
+        "create unique index key_of_the_sink on {STAGING_TABLE} ({key}) nulls not distinct;
          analyze {STAGING_TABLE};
          delete from {name} t where not exists (select from {STAGING_TABLE} s where {stays});
          update {name} t set ({names}) = {new} from {STAGING_TABLE} s where {same_key} and {old}::text <> {new}::text;
-         insert into {name} ({names}) select * from {STAGING_TABLE} s where not exists (select from {name} t where {same_key})"
+         insert into {name} ({names}) select * from {STAGING_TABLE} s where not exists (select from {name} t where {same_key});
+         select count(*) from {name}"
     )
 }
 

@@ -1,7 +1,7 @@
 //! The table `clusterd_sink_progress`, which has a row for each table that sinks write in its
 //! schema. Every later release has to read it.
 
-use repr::{GlobalId, Timestamp};
+use repr::Timestamp;
 
 use super::SinkTable;
 use super::table::{TargetTable, exists};
@@ -11,7 +11,7 @@ use crate::postgres::inspect::{number, one, text};
 use crate::postgres::wire::Connection;
 
 const COLUMNS: &str = "table_name text primary key, table_oid oid not null, sink text not null, \
-    relation bigint not null, epoch bigint not null, upper bigint not null";
+    version text not null, epoch bigint not null, upper bigint not null";
 
 pub(super) struct ProgressTable<'a> {
     table: &'a SinkTable,
@@ -24,8 +24,9 @@ pub(super) struct ProgressTable<'a> {
 pub(super) struct ProgressRow {
     pub table_oid: u32,
     pub sink: String,
-    /// The table has the rows that this relation had just before `upper`.
-    pub relation: GlobalId,
+    /// See [`TargetTable::version`].
+    pub version: String,
+    /// The table has the rows from just before this time.
     pub upper: Timestamp,
 }
 
@@ -58,13 +59,13 @@ impl<'a> ProgressTable<'a> {
     ) -> Result<Option<ProgressRow>, Error> {
         let ProgressTable { name, key, .. } = self;
         let sql = format!(
-            "select table_oid, sink, relation, upper from {name} where table_name = {key} for update"
+            "select table_oid, sink, version, upper from {name} where table_name = {key} for update"
         );
         let row = |row| {
             Ok(ProgressRow {
                 table_oid: number(row, 0)?,
                 sink: text(row, 1)?,
-                relation: GlobalId(number(row, 2)?),
+                version: text(row, 2)?,
                 upper: number(row, 3)?,
             })
         };
@@ -76,18 +77,19 @@ impl<'a> ProgressTable<'a> {
         &self,
         connection: &mut Connection,
         target: &TargetTable<'_>,
-        GlobalId(relation): GlobalId,
+        version: &str,
         upper: Timestamp,
     ) -> Result<u64, Error> {
         let ProgressTable { table, name, key } = self;
         let values = format!(
-            "{}, {}, {relation}, {upper}",
+            "{}, {}, {}, {upper}",
             target.oid(),
-            quote_text(&table.sink)
+            quote_text(&table.sink),
+            quote_text(version)
         );
         let sql = format!(
-            "insert into {name} as p (table_name, epoch, table_oid, sink, relation, upper) values ({key}, 1, {values})
-             on conflict (table_name) do update set (epoch, table_oid, sink, relation, upper) = (p.epoch + 1, {values})
+            "insert into {name} as p (table_name, epoch, table_oid, sink, version, upper) values ({key}, 1, {values})
+             on conflict (table_name) do update set (epoch, table_oid, sink, version, upper) = (p.epoch + 1, {values})
              returning epoch"
         );
         number(&one(connection.query(&sql).await?)?, 0)
@@ -97,8 +99,8 @@ impl<'a> ProgressTable<'a> {
     pub fn advance_sql(&self, target: &TargetTable<'_>, epoch: u64, upper: Timestamp) -> String {
         let ProgressTable { table, name, key } = self;
         let update = format!(
-            "update {name} set relation = {}, upper = {upper} where table_name = {key}",
-            table.relation.0
+            "update {name} set version = {}, upper = {upper} where table_name = {key}",
+            quote_text(&target.version())
         );
         if fault_injection::is("h141") {
             return update;

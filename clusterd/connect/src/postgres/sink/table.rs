@@ -1,6 +1,6 @@
 //! Creates the table of a sink, or checks that an existing one can hold the relation's rows.
 
-use repr::SqlType;
+use repr::{Row, SqlType};
 
 use super::{SinkColumn, SinkError, SinkTable};
 use crate::Error;
@@ -47,7 +47,7 @@ impl<'a> TargetTable<'a> {
         }
         let sql = format!(
             "lock table {name} in row exclusive mode;
-             select oid, {}, relkind in ('r', 'p') and relpersistence = 'p',
+             select oid, {}, relkind in ('r', 'p') and relpersistence = 'p' and not relispartition,
                  (select bool_and(has_table_privilege(oid, p)) from unnest('{{select,insert,update,delete}}'::text[]) p)
              from pg_class where oid = {}::regclass",
             fingerprint_sql(&name), quote_text(&name)
@@ -55,8 +55,8 @@ impl<'a> TargetTable<'a> {
         let found = one(connection.query(&sql).await?)?;
         if !is_true(&found, 2)? {
             return Err(SinkError::unfit(
-                "is not a logged table",
-                "A sink cannot write to views, foreign tables and unlogged tables.",
+                "is of a kind that a sink cannot write",
+                "Name a logged table, which is not a view, a foreign table or a partition.",
             ));
         }
         if !is_true(&found, 3)? {
@@ -136,8 +136,11 @@ impl<'a> TargetTable<'a> {
         );
         let sql = format!(
             "select count(*) filter (where columns @> key and columns <@ key and indisunique and indisvalid and indpred is null) > 0,
-                 count(*) filter (where not columns @> key and columns && '{{0,{}}}' and indimmediate) > 0
-                     and not exists (select from pg_constraint where confrelid = {oid})
+                 (count(*) filter (where not columns @> key and columns && '{{0,{}}}' and indimmediate) > 0
+                     or exists (select from pg_partition_tree({oid}) join pg_index on indrelid = relid
+                         where level > 0 and indisunique and pg_partition_root(indexrelid) is null))
+                     and not exists (select from pg_constraint where confrelid = {oid}),
+                 exists (select from pg_constraint where conrelid = {oid} and confrelid = {oid} and confdeltype in ('c', 'n', 'd'))
              from pg_index, lateral (select (indkey::int2[])[0:indnkeyatts - 1] as columns, '{{{key}}}'::int2[] as key) c
              where indrelid = {oid} and (indisunique or indisexclusion)",
             numbers.join(",")
@@ -147,6 +150,12 @@ impl<'a> TargetTable<'a> {
             return Err(SinkError::unfit(
                 "has no unique index on the columns of the sink's key",
                 "Add a primary key or a UNIQUE constraint there.",
+            ));
+        }
+        if is_true(&found, 2)? {
+            return Err(SinkError::unfit(
+                "has a foreign key to itself that changes rows",
+                "Make it NO ACTION and DEFERRABLE.",
             ));
         }
         self.reinserts = is_true(&found, 1)?;
@@ -193,6 +202,11 @@ impl<'a> TargetTable<'a> {
             .is_empty())
     }
 
+    /// Changes build only on rows that were written with the same version.
+    pub fn version(&self) -> String {
+        format!("{}/{}", self.definition.as_of, self.fingerprint)
+    }
+
     /// A condition: the name means the same table with the same columns. Another type could round
     /// values without an error.
     pub fn is_unchanged_sql(&self) -> String {
@@ -228,6 +242,20 @@ impl<'a> TargetTable<'a> {
     /// of a further unique index would fail.
     pub fn reinserts(&self) -> bool {
         self.reinserts
+    }
+
+    /// A sort key that puts rows roughly in the order of the key's index. The server then finds the
+    /// pages of that index in its caches.
+    pub fn index_order(&self) -> impl FnMut(&Row) -> u128 {
+        let mut bytes = vec![];
+        move |row| {
+            bytes.clear();
+            for at in self.key() {
+                sort_key::push(row.column(*at), &mut bytes);
+            }
+            bytes.resize(size_of::<u128>(), 0);
+            u128::from_be_bytes(*bytes.first_chunk().expect("it has this size"))
+        }
     }
 
     pub fn all_columns(&self) -> Vec<usize> {
@@ -274,11 +302,13 @@ fn is_true(row: &TextRow, column: usize) -> Result<bool, Error> {
     Ok(text(row, column)? == "t")
 }
 
-/// An expression whose value changes with the table's identity and columns.
+/// An expression whose value changes with the table's identity and columns, and when it is truncated
+/// or rewritten.
 fn fingerprint_sql(name: &str) -> String {
     format!(
         "(select coalesce(sum(hashtext((attrelid, attnum, attname, atttypid, atttypmod)::text)), 0)
-         from pg_attribute where attrelid = {}::regclass and attnum > 0)",
+             + coalesce(pg_relation_filenode({0})::bigint, 0)
+         from pg_attribute where attrelid = {0}::regclass and attnum > 0)",
         quote_text(name)
     )
 }
@@ -320,7 +350,8 @@ fn portable(ty: &SqlType) -> SqlType {
     }
 }
 
-/// Whether a column of the server's type stores each value unchanged or refuses it.
+/// Whether a column of the server's type stores each value unchanged or refuses it. `varchar(n)`
+/// passes, although it cuts trailing spaces beyond its length.
 fn holds(oid: u32, typmod: i32, ty: &SqlType) -> bool {
     use SqlType::{Int16, Int32, Int64, Numeric, Text, Varchar};
     let is_same = |ty: &SqlType| oid == ty.oid() && [-1, ty.typmod()].contains(&typmod);
@@ -329,13 +360,13 @@ fn holds(oid: u32, typmod: i32, ty: &SqlType) -> bool {
         // An enum, for example, reads its own text.
         return sent.element().unwrap_or(sent) == Text;
     }
-    is_same(ty)
-        || is_same(&sent)
-        || matches!(
-            (sent, SqlType::from_oid(oid, typmod)),
-            (
-                Int16 | Int32 | Int64,
-                Some(Int16 | Int32 | Int64 | Numeric(_))
-            ) | (Text | Varchar(_), Some(Text | Varchar(_)))
-        )
+    match (&sent, SqlType::from_oid(oid, typmod)) {
+        _ if is_same(ty) || is_same(&sent) => true,
+        (Int16 | Int32 | Int64, Some(Numeric(digits))) => {
+            digits.is_none_or(|digits| digits.scale >= 0)
+        }
+        (Int16 | Int32 | Int64, Some(Int16 | Int32 | Int64))
+        | (Text | Varchar(_), Some(Text | Varchar(_))) => true,
+        (_, _) => false,
+    }
 }

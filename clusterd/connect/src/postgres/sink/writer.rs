@@ -66,7 +66,12 @@ impl<'a> Writer<'a> {
         }
         let mut updates = batch.updates.into_iter().peekable();
         if let Some(mut copy) = self.copy.take() {
-            while let Some((_, row, count)) = updates.next_if(|(time, ..)| copy.takes(*time)) {
+            let mut piece = Vec::from_iter(std::iter::from_fn(|| {
+                updates.next_if(|(time, ..)| copy.takes(*time))
+            }));
+            let mut index_order = self.table.index_order();
+            piece.sort_by_cached_key(|(_, row, _)| index_order(row));
+            for (_, row, count) in piece {
                 if count != 1 {
                     return Err(not_unique(&self.table, &row));
                 }
@@ -117,19 +122,28 @@ impl<'a> Writer<'a> {
                 expected.push(0);
             }
         }
+        let mut is_running = false;
         for rows in group(&self.table, updates)? {
             let (sql, params) = rows.statement(&self.table);
-            // The server reads nothing during a statement, and a full socket would time out.
-            queued_bytes += params.iter().map(|param| param.len()).sum::<usize>();
-            if queued_bytes > QUEUED_BYTES {
-                counts.extend(self.connection.run_queued().await?);
-                queued_bytes = 0;
-            }
             self.connection.queue(&sql, &params)?;
             expected.push(rows.row_count());
+            queued_bytes += params.iter().map(|param| param.len()).sum::<usize>();
+            if queued_bytes > QUEUED_BYTES {
+                // The server reads nothing during a statement, and a full socket would time out. So only the
+                // encoding of the next statements overlaps with it.
+                if is_running {
+                    counts.extend(self.connection.row_counts().await?);
+                }
+                self.connection.send_queued().await?;
+                (queued_bytes, is_running) = (0, true);
+            }
+        }
+        if is_running {
+            counts.extend(self.connection.row_counts().await?);
         }
         self.connection.queue(&advance, &[])?;
-        counts.extend(self.connection.run_queued().await?);
+        self.connection.send_queued().await?;
+        counts.extend(self.connection.row_counts().await?);
         if counts.pop() != Some(1) {
             return Err(SinkError::Fenced);
         }
