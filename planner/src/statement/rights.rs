@@ -734,7 +734,8 @@ pub(super) fn check_rights(scx: &StatementContext<'_>, plan: &Plan) -> Result<()
     let mut needs = scx.needs.borrow_mut();
     needs.add_plan(plan, guard.catalog);
     needs.add_inputs(guard.catalog)?;
-    policies::check_plan(scx.session, plan, &guard.authorize(&needs)?)
+    policies::check_plan(scx.session, plan, &guard.authorize(&needs)?)?;
+    policies::check_barriers_in_past(&guard, plan, &needs)
 }
 
 /// 42501 unless the rights have one of these privileges on a relation, if that exists.

@@ -264,6 +264,22 @@ fn subscribe_keeps_to_the_limits_of_the_session() {
 }
 
 #[test]
+fn as_of_does_not_set_back_the_time_of_an_indexed_barrier() {
+    run(async {
+        let (node, sql) = start().await;
+        all(&sql, &["create table offers (until timestamptz) with (retain history for '1h')",
+"create view valid with (security_barrier) as select * from offers where now() < until",
+"create index on valid (until) with (retain history for '1h')", "grant select on valid to app_user"]).await;
+        let time = column(&sql, "select mz_now()").await;
+        let select = format!("select * from valid as of {time}");
+        assert_eq!(sql.state(&select).await, "00000");
+        for read in [select, format!("subscribe valid as of {time} up to {time}")] {
+            assert_eq!(log_in(&node).await.state(&read).await, "22023");
+        }
+    });
+}
+
+#[test]
 fn an_access_that_expires_ends_for_a_subscriber() {
     run(async {
         let (node, sql) = start().await;
@@ -339,6 +355,20 @@ fn a_replacement_publishes_protected_rows_only_if_it_says_so() {
         );
         assert_eq!(
             sql.state("create or replace materialized view shown as select team from cards")
+                .await,
+            "42501"
+        );
+        all(
+            &sql,
+            &[
+                "create materialized view lower_view as select team from members",
+                "create materialized view upper_view as table lower_view",
+                "alter materialized view lower_view enable row level security",
+            ],
+        )
+        .await;
+        assert_eq!(
+            sql.state("create or replace materialized view lower_view as select team from cards")
                 .await,
             "42501"
         );

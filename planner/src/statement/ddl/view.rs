@@ -175,9 +175,7 @@ pub(crate) fn create_view(
         }
         after.items.put(Arc::new(item.clone()));
         scx.session.guard()?.check_new_plans(&after, &readers)?;
-        if !create.materialized {
-            check_readers_protected(scx.session.catalog, &after)?;
-        }
+        check_readers_protected(scx.session.catalog, &after, Some(id))?;
     }
     Ok(if create.materialized {
         let planned = CreateDataflowPlan {

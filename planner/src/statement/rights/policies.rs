@@ -6,9 +6,11 @@
 
 use super::needs::Need;
 use super::{Authorizer, Needs, name_of};
+use crate::mir::time::{logical_now, reads_time, replace_now};
 use crate::plans::{CopyToSource, DdlPlan, DeclareSource, Plan, QueryPlan, SelectPlan, WritePlan};
 use crate::query::row_security::{infinite_recursion, mentions_of_condition};
 use crate::session::SessionView;
+use crate::statement::plan_stored_query;
 use catalog::functions::UserFunction;
 use catalog::security::PolicyClause;
 use catalog::{Catalog, Item, ItemKind, Subject};
@@ -261,6 +263,36 @@ pub(super) fn check_plan(
         }
         _ => Ok(()),
     }
+}
+
+/// AS OF would set back the time of a security barrier, and so renew an access that has expired.
+pub(super) fn check_barriers_in_past(
+    guard: &Authorizer<'_>,
+    plan: &Plan,
+    needs: &Needs,
+) -> Result<(), SqlError> {
+    if !reads_past(plan) {
+        return Ok(());
+    }
+    let catalog = guard.catalog;
+    let read = needs.iter().filter(|need| need.by.maintained().is_none());
+    let barriers = read.map(|need| need.relation).filter(|id| {
+        catalog.security_of(*id).is_barrier && guard.check_owner(Subject::Item(*id)).is_err()
+    });
+    for view in catalog.with_inputs(barriers.collect()) {
+        let Some(sql) = view.query_sql() else {
+            continue;
+        };
+        let mut query = plan_stored_query(catalog, view.id, sql)?;
+        replace_now(&mut query, &|| Some(logical_now()));
+        if reads_time(&query) {
+            let message =
+                "cannot read an earlier time under a security barrier that reads the time";
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+                .with_detail("The role may have lost access to rows since then."));
+        }
+    }
+    Ok(())
 }
 
 fn makes_dataflow(plan: &DdlPlan) -> bool {

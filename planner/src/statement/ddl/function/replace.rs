@@ -124,7 +124,7 @@ pub(super) fn replace(
                 .map_err(|error| because_of(before, Caller::View(view.id), error))?;
         }
     }
-    check_readers_protected(before, &after)?;
+    check_readers_protected(before, &after, None)?;
     plan.updates = updates.into_values().collect();
     Ok(plan)
 }

@@ -69,11 +69,16 @@ pub(crate) fn view_security(
     }
 }
 
-/// Refuses to replace a plain view or a function if an unprotected materialized view would then
+/// Refuses to replace a view or a function if an unprotected materialized view above it would then
 /// begin to read protected rows.
-pub(crate) fn check_readers_protected(before: &Catalog, after: &Catalog) -> Result<(), SqlError> {
+pub(crate) fn check_readers_protected(
+    before: &Catalog,
+    after: &Catalog,
+    replaced_view: Option<GlobalId>,
+) -> Result<(), SqlError> {
     let exposed = before.items.maintained().find(|reader| {
         matches!(reader.kind, ItemKind::MaterializedView(_))
+            && Some(reader.id) != replaced_view
             && !before.security_of(reader.id).is_enabled
             && after.item(reader.id).is_some_and(|new| {
                 !protected_inputs(after, new).is_subset(&protected_inputs(before, reader))
