@@ -27,6 +27,8 @@ use tokio::sync::mpsc;
 const OWN_COLUMNS: usize = 3;
 /// A batch ends at the next timestamp when it has this size. Only a mirror's snapshot is divided.
 const BATCH_BYTES: usize = 1 << 20;
+/// Enough for a whole write, which is then read while the other system takes the previous one.
+const BATCHES_AHEAD: usize = 4;
 /// The pause between two reads of a relation that depends on no table.
 const CONSTANT_PERIOD: Duration = Duration::from_secs(1);
 
@@ -51,7 +53,7 @@ impl SinkFeed {
 
 impl SinkInput for SinkFeed {
     fn changes(&self, start: FeedStart) -> BoxFuture<'_, Result<Box<dyn Changes>, Failure>> {
-        let (sender, batches) = mpsc::channel(1);
+        let (sender, batches) = mpsc::channel(BATCHES_AHEAD);
         let mut reader = Reader {
             adapter: Arc::clone(&self.adapter),
             sink: self.sink,
@@ -239,7 +241,13 @@ impl Reader {
                     updates.extend(old.into_iter().map(|(_, row, count)| (now, row, -count)))
                 }
                 // A sink without a snapshot was created during the error. It begins now.
-                Err(error) if error.may_be_of_a_row() => updates.clear(),
+                Err(error)
+                    if error.may_be_of_a_row()
+                        && span.as_of == self.sink_as_of
+                        && !self.start.is_mirror =>
+                {
+                    updates.clear()
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -306,6 +314,7 @@ impl Reading {
             .sink()
             .filter(|sink| sink.as_of == reader.sink_as_of)
             .ok_or_else(SqlError::conflict)?;
+        check_no_policy(&catalog, item, sink)?;
         let (start, text) = statement(&catalog, item, sink, span).ok_or_else(SqlError::conflict)?;
         let mut session = Session::enter(Arc::clone(adapter), login, start)?;
         session.set_active(&text);
@@ -324,6 +333,7 @@ impl Reading {
             return Err(SqlError::internal("SUBSCRIBE without a subscription"));
         };
         check_same(adapter, &catalog, sink, &subscription)?;
+        // A policy may have come meanwhile.
         check_no_policy(adapter.env.storage().view().catalog(), item, sink)?;
         Ok(Reading {
             subscription,

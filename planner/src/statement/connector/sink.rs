@@ -3,7 +3,7 @@
 use super::external::{external_sql, literal, qualified};
 use super::ingest::Connector;
 use super::ingest::origin::{number, text, topic_name, unknown_option};
-use crate::names::{Relation, item_desc};
+use crate::names::{Relation, item_desc, visible_columns};
 use crate::plans::{DdlPlan, Plan};
 use crate::session::SessionView;
 use crate::statement::connector::external::connection_to;
@@ -151,7 +151,7 @@ fn key_of(create: &CreateSink, from: &Item, sent: &[Column]) -> Result<Vec<usize
             "ENVELOPE UPSERT needs a KEY",
         ));
     }
-    if is_unique(from, &names) {
+    if is_unique(from, &key) {
         Ok(key)
     } else {
         Err(SqlError::new(
@@ -173,11 +173,12 @@ fn key_names(sink: &Sink) -> Vec<String> {
         .collect()
 }
 
-fn is_unique(relation: &Item, names: &[String]) -> bool {
+/// `key` has places among the visible columns, whose names may have changed.
+fn is_unique(relation: &Item, key: &[usize]) -> bool {
     let desc = item_desc(relation).unwrap_or_default();
-    desc.keys
-        .iter()
-        .any(|unique| unique.iter().all(|at| names.contains(&desc.names[*at])))
+    let visible = visible_columns(&desc);
+    let is_in_key = |column| key.iter().any(|at| visible.get(*at) == Some(column));
+    desc.keys.iter().any(|unique| unique.iter().all(is_in_key))
 }
 
 /// Refuses a new relation or definition in which the key of an UPSERT sink is no longer known to be
@@ -192,11 +193,15 @@ pub(crate) fn check_key_stays(
     }) else {
         return Ok(());
     };
-    let names = key_names(sink);
-    if is_unique(relation, &names)
+    let key = if relation.id == sink.from {
+        sink.encoding.key.clone()
+    } else {
+        places_of(&key_names(sink), &sent_columns(relation)?)?
+    };
+    if is_unique(relation, &key)
         || !before
             .item(sink.from)
-            .is_some_and(|old| is_unique(old, &names))
+            .is_some_and(|old| is_unique(old, &sink.encoding.key))
     {
         return Ok(());
     }

@@ -84,6 +84,43 @@ fn the_table_follows_shifted_keys_crashes_and_other_views() {
 }
 
 #[test]
+fn a_partitioned_tree_is_written_whole_and_filled_again() {
+    run(async {
+        let (server, _, _node, sql) = connected("").await;
+        let target = server.target().connect().await.expect("a session");
+        all(
+            &target,
+            &[
+                "create table t (id int primary key, v int references t) partition by range (id)",
+                "create table rest partition of t default",
+            ],
+        )
+        .await;
+        all(
+            &sql,
+            &[
+                "create table t (id int primary key, v int)",
+                "insert into t values (0)",
+                &sink("s", "t", "table 't'"),
+            ],
+        )
+        .await;
+        soon_same(&sql, &target, ROWS).await;
+        for (there, here) in [
+            (
+                "",
+                "insert into t select g, 3000 from generate_series(1, 3000) g",
+            ),
+            ("truncate t", "insert into t values (-1)"),
+        ] {
+            all(&target, &[there]).await;
+            all(&sql, &[here]).await;
+            soon_same(&sql, &target, ROWS).await;
+        }
+    });
+}
+
+#[test]
 fn values_keys_and_names_arrive_unchanged() {
     run(async {
         let (server, _, _node, sql) = connected("").await;
@@ -199,6 +236,10 @@ fn unfit_tables_and_loops_are_refused() {
                 (&sink("second", "t", "table 'a.b.c'"), "42601"),
                 ("alter table t drop constraint t_pkey", "2BP01"),
                 (
+                    "alter table t rename id to k; alter table t drop constraint t_pkey",
+                    "2BP01",
+                ),
+                (
                     &sink("second", "t", "table 'u'").replace("upsert", "debezium"),
                     "0A000",
                 ),
@@ -273,7 +314,7 @@ fn the_status_names_a_cause_and_the_sink_goes_on_without_it() {
             soon_same(&sql, &target, ROWS).await;
         }
         all(&sql, &["create role restricted; grant select on t to restricted; alter sink s owner to restricted",
-"alter table t enable row level security; create policy one on t using (id = 1)", "alter sink s rename to r", "alter sink r rename to s", "delete from t where id = 2"]).await;
+"alter table t enable row level security; create policy one on t using (id in (select 1))", "alter sink s rename to r", "alter sink r rename to s", "delete from t where id = 2"]).await;
         soon_stalled(&sql, "row-level security").await;
         all(&sql, &["alter role restricted bypassrls"]).await;
         soon_same(&sql, &target, ROWS).await;

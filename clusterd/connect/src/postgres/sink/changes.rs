@@ -59,6 +59,10 @@ pub(super) fn group(
     });
     keyed.retain(|(.., diff)| *diff != 0);
     let mut groups: BTreeMap<_, Vec<RowGroup>> = BTreeMap::new();
+    let has_room = |group: &RowGroup| {
+        table.refers_to_itself()
+            || group.bytes < STATEMENT_BYTES && group.rows.len() < STATEMENT_ROWS
+    };
     let mut add = |operation, row: &mut Row| {
         let row = std::mem::replace(row, Row::empty());
         let nulls = Vec::from_iter(
@@ -69,10 +73,7 @@ pub(super) fn group(
                 .filter(|at| row.column(*at).is_null()),
         );
         let alike = groups.entry((operation, nulls.clone())).or_default();
-        match alike
-            .last_mut()
-            .filter(|group| group.bytes < STATEMENT_BYTES && group.rows.len() < STATEMENT_ROWS)
-        {
+        match alike.last_mut().filter(|group| has_room(group)) {
             Some(group) => {
                 group.bytes += row.byte_len();
                 group.rows.push(row);

@@ -29,6 +29,7 @@ pub(super) struct TargetTable<'a> {
     /// See [`fingerprint_sql`].
     fingerprint: String,
     reinserts: bool,
+    refers_to_itself: bool,
 }
 
 impl<'a> TargetTable<'a> {
@@ -72,6 +73,7 @@ impl<'a> TargetTable<'a> {
             fingerprint: text(&found, 1)?,
             types: vec![],
             reinserts: false,
+            refers_to_itself: false,
         };
         let numbers = table.read_columns(connection).await?;
         table.read_keys(connection, &numbers).await?;
@@ -140,7 +142,8 @@ impl<'a> TargetTable<'a> {
                      or exists (select from pg_partition_tree({oid}) join pg_index on indrelid = relid
                          where level > 0 and indisunique and pg_partition_root(indexrelid) is null))
                      and not exists (select from pg_constraint where confrelid = {oid}),
-                 exists (select from pg_constraint where conrelid = {oid} and confrelid = {oid} and confdeltype in ('c', 'n', 'd'))
+                 exists (select from pg_constraint where conrelid = {oid} and confrelid = {oid} and confdeltype in ('c', 'n', 'd')),
+                 exists (select from pg_constraint where conrelid = {oid} and confrelid = {oid})
              from pg_index, lateral (select (indkey::int2[])[0:indnkeyatts - 1] as columns, '{{{key}}}'::int2[] as key) c
              where indrelid = {oid} and (indisunique or indisexclusion)",
             numbers.join(",")
@@ -158,6 +161,7 @@ impl<'a> TargetTable<'a> {
                 "Make it NO ACTION and DEFERRABLE.",
             ));
         }
+        self.refers_to_itself = is_true(&found, 3)?;
         self.reinserts = is_true(&found, 1)?;
         Ok(())
     }
@@ -258,6 +262,11 @@ impl<'a> TargetTable<'a> {
         }
     }
 
+    /// Whether a foreign key needs related rows to be written by one statement.
+    pub fn refers_to_itself(&self) -> bool {
+        self.refers_to_itself
+    }
+
     pub fn all_columns(&self) -> Vec<usize> {
         (0..self.types.len()).collect()
     }
@@ -307,7 +316,8 @@ fn is_true(row: &TextRow, column: usize) -> Result<bool, Error> {
 fn fingerprint_sql(name: &str) -> String {
     format!(
         "(select coalesce(sum(hashtext((attrelid, attnum, attname, atttypid, atttypmod)::text)), 0)
-             + coalesce(pg_relation_filenode({0})::bigint, 0)
+             + coalesce(pg_relation_filenode({0})::bigint,
+                 (select sum(pg_relation_filenode(relid)::bigint)::bigint from pg_partition_tree({0})), 0)
          from pg_attribute where attrelid = {0}::regclass and attnum > 0)",
         quote_text(name)
     )
