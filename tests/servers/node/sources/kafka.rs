@@ -184,11 +184,13 @@ fn messages_become_rows_once() {
                     "create connection c to confluent schema registry (url 'http://u:p@h')",
                     "22023",
                 ),
-                ("delete from bad", "42809"),
+                ("update bad set key = null", "42809"),
                 ("drop table bad", "2BP01"),
             ],
         )
         .await;
+        all(&sql, &["delete from bad"]).await;
+        assert_eq!(column(&sql, "select count(*) from bad").await, "0");
         all(&sql, &["drop connection kc cascade"]).await;
     });
 }

@@ -123,7 +123,6 @@ fn what_is_not_built_says_so_with_a_hint() {
             "alter source c add subsource t",
             "create sink o from t into iceberg catalog connection i (table 't')",
             "create sink o from t into kafka connection k (topic 't') format text envelope upsert",
-            "alter sink o set from t",
             "show subsources on c",
             "alter source c refresh references",
             "alter connection k rotate keys",
