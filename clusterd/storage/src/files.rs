@@ -194,6 +194,7 @@ impl PartFiles {
     pub fn remove(&self, id: PartId) -> Result<()> {
         let removed = self.host.disk.remove(&self.path(id));
         self.forget_file(id);
+        self.caches.note_removed(id);
         removed.map_err(|error| file_error("remove", id, &error))
     }
 

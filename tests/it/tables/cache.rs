@@ -93,3 +93,19 @@ fn eleven_indexes_are_no_copies_of_their_table() {
         assert!(!node.server.output().contains("memory is short"));
     });
 }
+
+#[test]
+fn blocks_of_deleted_files_leave_the_cache() {
+    run(async {
+        let node = Node::start_with(|launch| launch.args(&["--tail-bytes", "1MB"]));
+        let setup = "create table t (k int primary key, v text);
+            insert into t select g, repeat('x', 10000) from generate_series(1, 400) g";
+        let sql = node.sql_after(setup).await;
+        let storage = |test: &str| format!("select {test} from mz_internal.mz_node_storage");
+        soon(&sql, &storage("parts > 0"), "t").await;
+        all(&sql, &["select v from t where k = 7"]).await;
+        soon(&sql, &storage("cache_bytes > 0"), "t").await;
+        all(&sql, &["drop table t"]).await;
+        soon(&sql, &storage("cache_bytes"), "0").await;
+    });
+}

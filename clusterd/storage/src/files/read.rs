@@ -1,8 +1,9 @@
 //! Reads blocks.
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasherDefault, DefaultHasher, Hash};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 
 use host::metrics::{IntCounter, counter_vec};
 use host::{DiskFile, OpenMode};
@@ -79,6 +80,8 @@ pub(super) struct Caches {
     blocks: FixedCache<(PartId, u32), Arc<Block>, BlockBytes>,
     /// The capacity of `blocks`, which itself reports a rounded one.
     limit_bytes: AtomicU64,
+    /// Deleted files whose blocks may still be cached.
+    removed: Mutex<BTreeSet<PartId>>,
     files: FixedCache<PartId, Arc<dyn DiskFile>>,
     windows: FixedCache<(NodeId, PartId, u32), Arc<Vec<u8>>>,
     hits: IntCounter,
@@ -100,6 +103,7 @@ impl Caches {
                 BlockBytes,
             ),
             limit_bytes: AtomicU64::new(bytes),
+            removed: Mutex::default(),
             files: cache(open_files, open_files as u64, UnitWeighter),
             windows: cache(WINDOWS_MAX, WINDOWS_MAX as u64, UnitWeighter),
             hits: reads.with_label_values(&["cache"]),
@@ -110,6 +114,10 @@ impl Caches {
 
     pub fn limit_bytes(&self) -> u64 {
         self.limit_bytes.load(Relaxed)
+    }
+
+    pub fn note_removed(&self, id: PartId) {
+        lock(&self.removed).insert(id);
     }
 
     pub fn close(&self, id: PartId) {
@@ -132,6 +140,17 @@ impl PartFiles {
             hits: hits.get(),
             disk_reads: disk_reads.get(),
             remote_reads: remote_reads.get(),
+        }
+    }
+
+    /// Evicts the blocks of deleted files, with which merges of a small table would fill the whole
+    /// cache. It visits every block, so it is done for many files at once.
+    pub fn evict_removed(&self) {
+        let removed = std::mem::take(&mut *lock(&self.caches.removed));
+        if !removed.is_empty() {
+            self.caches
+                .blocks
+                .retain(|(id, _), _| !removed.contains(id));
         }
     }
 
