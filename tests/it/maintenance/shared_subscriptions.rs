@@ -78,6 +78,7 @@ fn only_a_change_within_the_ranges_of_a_subscriber_makes_it_run() {
                 vec![
                     ("update cards set rank = 40 where id = 3", "", none),
                     ("delete from cards where id = 1", "-1|1 1|2", refresh),
+                    ("update cards set note = 'c' where id = 2", "", refresh),
                 ],
             ),
             (
