@@ -17,7 +17,7 @@ turn = Lock()
 class Receiver(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
-    def do_POST(self):
+    def do_POST(self) -> None:
         body = Webhook(sys.argv[1]).verify(self.rfile.read(int(self.headers["content-length"])), dict(self.headers))
         with turn:
             print(json.dumps({"path": self.path, "headers": dict(self.headers), "body": body}), flush=True)
