@@ -27,8 +27,6 @@ use tokio::sync::mpsc;
 const OWN_COLUMNS: usize = 3;
 /// A batch ends at the next timestamp when it has this size. Only a mirror's snapshot is divided.
 const BATCH_BYTES: usize = 1 << 20;
-/// Enough for a whole write, which is then read while the other system takes the previous one.
-const BATCHES_AHEAD: usize = 4;
 /// The pause between two reads of a relation that depends on no table.
 const CONSTANT_PERIOD: Duration = Duration::from_secs(1);
 
@@ -53,7 +51,7 @@ impl SinkFeed {
 
 impl SinkInput for SinkFeed {
     fn changes(&self, start: FeedStart) -> BoxFuture<'_, Result<Box<dyn Changes>, Failure>> {
-        let (sender, batches) = mpsc::channel(BATCHES_AHEAD);
+        let (sender, batches) = mpsc::channel(1);
         let mut reader = Reader {
             adapter: Arc::clone(&self.adapter),
             sink: self.sink,
