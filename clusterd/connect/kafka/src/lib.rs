@@ -14,7 +14,7 @@
 //!
 //! # The life of one change of a sink
 //!
-//! The [`SinkInput`] delivers it with all others of its timestamp. `sink/writer.rs` encodes them, and
+//! The `SinkInput` delivers it with all others of its timestamp. `sink/writer.rs` encodes them, and
 //! writes them and a progress record (`sink/progress.rs`) in one Kafka transaction. Later `sink.rs`
 //! tells the database, which may then forget that history. After any error the sink begins again:
 //! it fences whoever wrote before, and reads the progress.
