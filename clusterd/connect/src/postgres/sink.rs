@@ -11,6 +11,7 @@ mod changes;
 mod copy;
 mod progress;
 mod table;
+mod values;
 mod writer;
 
 use std::sync::Arc;

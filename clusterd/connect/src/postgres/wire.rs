@@ -33,7 +33,6 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(30);
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
 /// How much is read from the socket at once.
 const READ_BYTES: usize = 64 << 10;
-const TEXT_ARRAY_OID: u32 = 1009;
 const BINARY_FORMAT: i16 = 1;
 
 /// Settings that the text forms of values depend on, and time limits that a long copy would hit.
@@ -238,15 +237,9 @@ impl Connection {
         }
     }
 
-    /// Queues a statement whose parameters are arrays of text in binary form.
+    /// Queues a statement whose parameters are in binary form.
     pub(super) fn queue(&mut self, sql: &str, params: &[BytesMut]) -> Result<(), Error> {
-        frontend::parse(
-            "",
-            sql,
-            params.iter().map(|_| TEXT_ARRAY_OID),
-            &mut self.output,
-        )
-        .map_err(invalid)?;
+        frontend::parse("", sql, [], &mut self.output).map_err(invalid)?;
         let write = |param: &BytesMut, out: &mut BytesMut| {
             out.extend_from_slice(param);
             Ok(IsNull::No)

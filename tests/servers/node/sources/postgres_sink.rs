@@ -155,6 +155,34 @@ fn values_keys_and_names_arrive_unchanged() {
 }
 
 #[test]
+fn binary_values_arrive_unchanged_and_updates_set_only_changed_columns() {
+    run(async {
+        let (server, _, _node, sql) = connected("").await;
+        let target = server.target().connect().await.expect("a session");
+        let insert = r#"insert into t values
+            (1, true, -32768, '-0', 'NaN', 1.50, E'a\t\\Né', 'ab ', '\x005c', 'infinity', '-infinity',
+                '0044-03-15 12:00+01 BC', '-1 mon 2 days -3 s', md5('')::uuid, '{"a": [1.0]}'),
+            (2, false, 0, 0.1, '-inf', -1e60 / 7, '', '', '', '4713-01-01 BC', '294276-01-01', 'infinity', '0', null, 'null');
+            insert into t (id, n) values (3, 'NaN'), (4, 0.000)"#;
+        let create = "create table t (id bigint primary key, o bool, s smallint, r real, f float8, n numeric, v text,
+            c varchar(3), b bytea, d date, p timestamp(3), z timestamptz, i interval, u uuid, j jsonb)";
+        all(&sql, &[create, insert, &sink("s", "t", "table 't'")]).await;
+        let guard = "create function fail() returns trigger language plpgsql as 'begin raise data_exception; end';
+            create trigger fail before update of v on t execute function fail()";
+        for (there, here) in [
+            ("set timezone = 'UTC'", ""),
+            ("", "update t set id = id + 1"),
+            ("", "update t set id = -id"),
+            (guard, "update t set n = n * 1.0, r = abs(r)"),
+        ] {
+            all(&target, &[there]).await;
+            all(&sql, &[here]).await;
+            soon_same(&sql, &target, "table t order by id").await;
+        }
+    });
+}
+
+#[test]
 fn unfit_tables_and_loops_are_refused() {
     run(async {
         let (server, _, _node, sql) = connected("create table published (id int primary key, v numeric); create publication p for table published").await;

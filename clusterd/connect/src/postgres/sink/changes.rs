@@ -9,11 +9,11 @@
 //! Keys are compared by their bytes, so 1.0 becomes 1.00 by a DELETE and a later INSERT. No index
 //! serves IS NOT DISTINCT FROM, so keys with NULLs in other places get other statements.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::{BufMut, BytesMut};
-use repr::format::{to_text, write_text};
-use repr::{Diff, FormatCtx, Row, SqlType};
+use bytes::BytesMut;
+use repr::format::to_text;
+use repr::{Diff, FormatCtx, Row};
 
 use super::SinkError;
 use super::table::TargetTable;
@@ -35,6 +35,8 @@ pub(super) struct RowGroup {
     operation: Operation,
     /// The columns of the key that are NULL.
     nulls: Vec<usize>,
+    /// The columns that an UPDATE sets. The server would store an unchanged large value again.
+    changed: BTreeSet<usize>,
     rows: Vec<Row>,
     bytes: usize,
 }
@@ -63,7 +65,7 @@ pub(super) fn group(
         table.refers_to_itself()
             || group.bytes < STATEMENT_BYTES && group.rows.len() < STATEMENT_ROWS
     };
-    let mut add = |operation, row: &mut Row| {
+    let mut add = |operation, row: &mut Row, old: Option<&Row>| {
         let row = std::mem::replace(row, Row::empty());
         let nulls = Vec::from_iter(
             table
@@ -73,29 +75,27 @@ pub(super) fn group(
                 .filter(|at| row.column(*at).is_null()),
         );
         let alike = groups.entry((operation, nulls.clone())).or_default();
-        match alike.last_mut().filter(|group| has_room(group)) {
-            Some(group) => {
-                group.bytes += row.byte_len();
-                group.rows.push(row);
-            }
-            None => alike.push(RowGroup {
+        if !alike.last().is_some_and(has_room) {
+            alike.push(RowGroup {
                 operation,
                 nulls,
-                bytes: row.byte_len(),
-                rows: vec![row],
-            }),
+                changed: BTreeSet::new(),
+                rows: vec![],
+                bytes: 0,
+            });
         }
+        alike.last_mut().expect("there is a group").push(row, old);
     };
     for of_key in keyed.chunk_by_mut(|a, b| a.0 == b.0) {
         match of_key {
-            [(_, old, -1)] => add(Operation::Delete, old),
-            [(_, new, 1)] => add(Operation::Insert, new),
+            [(_, old, -1)] => add(Operation::Delete, old, None),
+            [(_, new, 1)] => add(Operation::Insert, new, None),
             [(_, old, -1), (_, new, 1)] | [(_, new, 1), (_, old, -1)] => {
                 if table.reinserts() {
-                    add(Operation::Delete, old);
-                    add(Operation::Insert, new);
+                    add(Operation::Delete, old, None);
+                    add(Operation::Insert, new, None);
                 } else {
-                    add(Operation::Update, new);
+                    add(Operation::Update, new, Some(old));
                 }
             }
             several => return Err(not_unique(table, &several[0].1)),
@@ -120,18 +120,33 @@ pub(super) fn not_unique(table: &TargetTable<'_>, row: &Row) -> SinkError {
 }
 
 impl RowGroup {
+    fn push(&mut self, row: Row, old: Option<&Row>) {
+        if let Some(old) = old {
+            let (mut before, mut after) = (old.iter(), row.iter());
+            let columns = 0..row.iter().count();
+            self.changed
+                .extend(columns.filter(|_| before.take_packed(1) != after.take_packed(1)));
+        }
+        self.bytes += row.byte_len();
+        self.rows.push(row);
+    }
+
     pub fn row_count(&self) -> usize {
         self.rows.len()
     }
 
     /// The statement and its parameters.
     pub fn statement(&self, table: &TargetTable<'_>) -> (String, Vec<BytesMut>) {
-        let sent = if self.operation == Operation::Delete {
-            table.key().to_vec()
-        } else {
-            table.all_columns()
-        };
-        let params = Vec::from_iter((1..=sent.len()).map(|number| format!("${number}")));
+        let mut sent = table.all_columns();
+        if self.operation != Operation::Insert {
+            sent.retain(|at| table.key().contains(at) || self.changed.contains(at));
+        }
+        let params = Vec::from_iter(sent.iter().zip(1..).map(|(at, number)| {
+            format!(
+                "${number}::{}[]",
+                table.encoders()[*at].field_type().typname()
+            )
+        }));
         let (name, names) = (table.name(), table.names(&sent));
         let from = format!("unnest({}) s ({names})", params.join(", "));
         let value = |at, name: &str| format!("s.{name}::{}", table.type_name(at));
@@ -145,7 +160,8 @@ impl RowGroup {
         let sql = match self.operation {
             Operation::Delete => format!("delete from {name} t using {from} where {same_key}"),
             Operation::Update => {
-                let set = table.list(&table.value_columns(), ", ", |at, name| {
+                let changed = Vec::from_iter(self.changed.iter().copied());
+                let set = table.list(&changed, ", ", |at, name| {
                     format!("{name} = {}", value(at, &name))
                 });
                 format!("update {name} t set {set} from {from} where {same_key}")
@@ -158,25 +174,26 @@ impl RowGroup {
         (sql, self.arrays(table, &sent))
     }
 
-    /// The binary form of a `text[]` for each of these columns.
+    /// The binary form of an array for each of these columns.
     fn arrays(&self, table: &TargetTable<'_>, columns: &[usize]) -> Vec<BytesMut> {
-        // One dimension, maybe NULLs, the type of the elements, the length, and the lower bound.
-        let header = [1, 1, SqlType::Text.oid(), self.rows.len() as u32, 1].map(u32::to_be_bytes);
-        let mut arrays = vec![BytesMut::from(header.as_flattened()); columns.len()];
-        let (format, mut datums, mut text) = (FormatCtx::default(), vec![], String::new());
+        let encoders = table.encoders();
+        let mut arrays = Vec::from_iter(columns.iter().map(|at| {
+            // One dimension, maybe NULLs, the type of the elements, the length, and the lower bound.
+            let header = [
+                1,
+                1,
+                encoders[*at].field_type().oid(),
+                self.rows.len() as u32,
+                1,
+            ];
+            BytesMut::from(header.map(u32::to_be_bytes).as_flattened())
+        }));
+        let mut datums = vec![];
         for row in &self.rows {
             datums.clear();
             datums.extend(row.iter());
             for (array, at) in arrays.iter_mut().zip(columns) {
-                if datums[*at].is_null() {
-                    array.put_i32(-1);
-                } else {
-                    text.clear();
-                    write_text(&table.columns()[*at].ty, datums[*at], &format, &mut text)
-                        .expect("a string takes everything");
-                    array.put_u32(text.len() as u32);
-                    array.put_slice(text.as_bytes());
-                }
+                encoders[*at].write_field(datums[*at], array);
             }
         }
         arrays

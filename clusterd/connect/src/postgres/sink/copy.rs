@@ -4,19 +4,21 @@
 //! differences are written: TRUNCATE would block readers and show old snapshots an empty table, and
 //! deleting all rows would set off foreign keys.
 
-use std::fmt::{self, Write};
-
-use repr::format::write_text;
-use repr::{FormatCtx, Row, Timestamp};
+use bytes::{BufMut, BytesMut};
+use repr::{Row, Timestamp};
 
 use super::SinkError;
 use super::table::TargetTable;
+use super::values::ColumnEncoder;
 use crate::Error;
 use crate::postgres::inspect::{number, one};
 use crate::postgres::wire::Connection;
 
 const STAGING_TABLE: &str = "pg_temp.clusterd_snapshot";
 const MESSAGE_BYTES: usize = 64 << 10;
+/// The signature, no flags, and no extension.
+const BINARY_HEADER: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
+const BINARY_TRAILER: i16 = -1;
 
 /// A COPY in progress.
 pub(super) struct SnapshotCopy {
@@ -24,8 +26,8 @@ pub(super) struct SnapshotCopy {
     /// The time of the first row.
     time: Option<Timestamp>,
     rows: usize,
-    lines: String,
-    format: FormatCtx,
+    is_binary: bool,
+    unsent: BytesMut,
 }
 
 impl SnapshotCopy {
@@ -42,15 +44,23 @@ impl SnapshotCopy {
             connection.query(&format!("create temporary table {STAGING_TABLE} on commit drop as select {names} from {into} with no data")).await?;
             into = STAGING_TABLE;
         }
+        let is_binary = table.encoders().iter().all(ColumnEncoder::is_binary);
+        let (format, header) = if is_binary {
+            ("binary", BINARY_HEADER)
+        } else {
+            ("text", &[][..])
+        };
         connection
-            .copy_in(&format!("copy {into} ({names}) from stdin"))
+            .copy_in(&format!(
+                "copy {into} ({names}) from stdin (format {format})"
+            ))
             .await?;
         Ok(SnapshotCopy {
             is_staged,
             time: None,
             rows: 0,
-            lines: String::new(),
-            format: FormatCtx::default(),
+            is_binary,
+            unsent: header.into(),
         })
     }
 
@@ -66,37 +76,49 @@ impl SnapshotCopy {
         connection: &mut Connection,
         row: &Row,
     ) -> Result<(), Error> {
-        for (datum, column) in row.iter().zip(table.columns()) {
-            if datum.is_null() {
-                self.lines.push_str("\\N");
-            } else {
-                write_text(
-                    &column.ty,
-                    datum,
-                    &self.format,
-                    &mut Escaped(&mut self.lines),
-                )
-                .expect("a string takes everything");
+        let fields = row.iter().zip(table.encoders());
+        if self.is_binary {
+            self.unsent.put_i16(table.encoders().len() as i16);
+            for (datum, encoder) in fields {
+                encoder.write_field(datum, &mut self.unsent);
             }
-            self.lines.push('\t');
+        } else {
+            for (datum, encoder) in fields {
+                encoder.write_escaped(datum, &mut self.unsent);
+                self.unsent.put_u8(b'\t');
+            }
+            self.unsent.truncate(self.unsent.len() - 1);
+            self.unsent.put_u8(b'\n');
         }
         self.rows += 1;
-        self.lines.pop();
-        self.lines.push('\n');
-        if self.lines.len() >= MESSAGE_BYTES {
-            connection.send_data(self.lines.as_bytes()).await?;
-            self.lines.clear();
+        if self.unsent.len() >= MESSAGE_BYTES {
+            connection.send_data(&self.unsent).await?;
+            self.unsent.clear();
         }
         Ok(())
     }
 
+    /// Returns the number of rows that the server has stored.
+    async fn end_data(&mut self, connection: &mut Connection) -> Result<usize, Error> {
+        if self.is_binary {
+            self.unsent.put_i16(BINARY_TRAILER);
+        }
+        connection.send_data(&self.unsent).await?;
+        connection.end_copy_in().await
+    }
+
+    /// Also ends the transaction.
+    pub async fn roll_back(mut self, connection: &mut Connection) -> Result<(), Error> {
+        self.end_data(connection).await?;
+        connection.query("rollback").await.map(drop)
+    }
+
     pub async fn finish(
-        self,
+        mut self,
         table: &TargetTable<'_>,
         connection: &mut Connection,
     ) -> Result<(), SinkError> {
-        connection.send_data(self.lines.as_bytes()).await?;
-        let mut stored = connection.end_copy_in().await?;
+        let mut stored = self.end_data(connection).await?;
         if self.is_staged {
             stored = number(
                 &one(connection.query_unlimited(&merge_sql(table)).await?)?,
@@ -140,25 +162,4 @@ fn merge_sql(table: &TargetTable<'_>) -> String {
          insert into {name} ({names}) select * from {STAGING_TABLE} s where not exists (select from {name} t where {same_key});
          select count(*) from {name}"
     )
-}
-
-/// Writes a value in the text format of COPY.
-struct Escaped<'a>(&'a mut String);
-
-impl Write for Escaped<'_> {
-    fn write_str(&mut self, mut text: &str) -> fmt::Result {
-        while let Some(at) = text
-            .bytes()
-            .position(|byte| matches!(byte, b'\\' | b'\t' | b'\n' | b'\r'))
-        {
-            write!(
-                self.0,
-                "{}{}",
-                &text[..at],
-                text.as_bytes()[at].escape_ascii()
-            )?;
-            text = &text[at + 1..];
-        }
-        self.0.write_str(text)
-    }
 }

@@ -2,6 +2,7 @@
 
 use repr::{Row, SqlType};
 
+use super::values::ColumnEncoder;
 use super::{SinkColumn, SinkError, SinkTable};
 use crate::Error;
 use crate::error::{quote_name, quote_text};
@@ -26,6 +27,7 @@ pub(super) struct TargetTable<'a> {
     oid: u32,
     /// The server's type for each column of the sink. A cast with its modifier would cut long values.
     types: Vec<String>,
+    encoders: Vec<ColumnEncoder>,
     /// See [`fingerprint_sql`].
     fingerprint: String,
     reinserts: bool,
@@ -72,6 +74,7 @@ impl<'a> TargetTable<'a> {
             oid: number(&found, 0)?,
             fingerprint: text(&found, 1)?,
             types: vec![],
+            encoders: vec![],
             reinserts: false,
             refers_to_itself: false,
         };
@@ -110,6 +113,7 @@ impl<'a> TargetTable<'a> {
                 return unfit(format!("generates column {name:?} itself"));
             }
             self.types.push(text(&row, 3)?);
+            self.encoders.push(ColumnEncoder::new(ty, number(&row, 1)?));
             numbers.push(text(&row, 7)?);
         }
         for row in &found {
@@ -143,7 +147,8 @@ impl<'a> TargetTable<'a> {
                          where level > 0 and indisunique and pg_partition_root(indexrelid) is null))
                      and not exists (select from pg_constraint where confrelid = {oid}),
                  exists (select from pg_constraint where conrelid = {oid} and confrelid = {oid} and confdeltype in ('c', 'n', 'd')),
-                 exists (select from pg_constraint where conrelid = {oid} and confrelid = {oid})
+                 exists (select from pg_constraint where conrelid = {oid} and confrelid = {oid}
+                     and not (condeferrable and confdeltype = 'a' and confupdtype = 'a'))
              from pg_index, lateral (select (indkey::int2[])[0:indnkeyatts - 1] as columns, '{{{key}}}'::int2[] as key) c
              where indrelid = {oid} and (indisunique or indisexclusion)",
             numbers.join(",")
@@ -234,6 +239,10 @@ impl<'a> TargetTable<'a> {
         &self.definition.columns
     }
 
+    pub fn encoders(&self) -> &[ColumnEncoder] {
+        &self.encoders
+    }
+
     pub fn key(&self) -> &[usize] {
         &self.definition.key
     }
@@ -269,12 +278,6 @@ impl<'a> TargetTable<'a> {
 
     pub fn all_columns(&self) -> Vec<usize> {
         (0..self.types.len()).collect()
-    }
-
-    pub fn value_columns(&self) -> Vec<usize> {
-        (0..self.types.len())
-            .filter(|at| !self.key().contains(at))
-            .collect()
     }
 
     /// Joins a piece of SQL for each of these columns, which is made from its place and quoted name.

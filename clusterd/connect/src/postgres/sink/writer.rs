@@ -93,9 +93,8 @@ impl<'a> Writer<'a> {
     }
 
     async fn begin_copy(&mut self) -> Result<(), Error> {
-        if self.copy.take().is_some() {
-            self.connection.end_copy_in().await?;
-            self.connection.query("rollback").await?;
+        if let Some(copy) = self.copy.take() {
+            copy.roll_back(&mut self.connection).await?;
         }
         self.connection
             .query("begin; set constraints all deferred")
