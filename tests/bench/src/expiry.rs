@@ -1,5 +1,5 @@
 //! A webhook with a TTL takes rows for a long time. Its rows, the node's memory and its files must
-//! level off: the last third of the run may need little more than the second.
+//! level off: the last third of the run may need little more than each of the others.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -85,7 +85,7 @@ pub async fn run(options: &Options) -> Result<()> {
         let [first, second, last] = peaks.map(|of_third| of_third[place]);
         println!(
             "| {what} | {first:.0} | {second:.0} | {last:.0} | {} |",
-            goals.at_most(what, last / second, GROWTH_MAX, "x")
+            goals.at_most(what, last / first.min(second), GROWTH_MAX, "x")
         );
     }
     goals.finish()
