@@ -18,7 +18,7 @@ pub(super) struct ColumnEncoder {
 
 impl ColumnEncoder {
     pub fn new(ty: &SqlType, server_oid: u32) -> ColumnEncoder {
-        // Their binary forms are the same on every server, and contain no OIDs.
+        // The binary forms of these types are the same on every server, and contain no OIDs.
         let is_portable = matches!(
             ty,
             SqlType::Bool
@@ -79,15 +79,15 @@ impl ColumnEncoder {
         if datum.is_null() {
             out.put_slice(b"\\N");
         } else {
-            write_text(&self.ty, datum, &self.format, &mut Escaped(out))
+            write_text(&self.ty, datum, &self.format, &mut CopyEscaper(out))
                 .expect("memory takes all text");
         }
     }
 }
 
-struct Escaped<'a>(&'a mut BytesMut);
+struct CopyEscaper<'a>(&'a mut BytesMut);
 
-impl Write for Escaped<'_> {
+impl Write for CopyEscaper<'_> {
     fn write_str(&mut self, mut text: &str) -> fmt::Result {
         while let Some(at) = text
             .bytes()
