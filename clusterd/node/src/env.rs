@@ -252,6 +252,8 @@ pub struct Env {
     told: AtomicU64,
     /// Commits the transactions of other gateways while this node leads.
     committer: OnceLock<Committer>,
+    /// Whether a transaction was `Stale` since the last call of `take_stale_commit`.
+    had_stale_commit: AtomicBool,
     locks: locks::NodeLocks,
     pub(crate) neighbours: reports::NeighbourTable,
     pub(crate) claims: claims::Claims,
@@ -281,6 +283,7 @@ impl Env {
             marks,
             told: AtomicU64::new(0),
             committer: OnceLock::new(),
+            had_stale_commit: AtomicBool::new(false),
             locks: locks::NodeLocks::new(),
             neighbours: reports::NeighbourTable::default(),
             claims: claims::Claims::default(),
@@ -384,6 +387,12 @@ impl Env {
 
     pub fn files(&self) -> &Arc<PartFiles> {
         &self.files
+    }
+
+    /// Whether a transaction has had to renew its proofs since the last call. The leader also knows
+    /// that of other gateways.
+    pub(crate) fn take_stale_commit(&self) -> bool {
+        self.had_stale_commit.swap(false, Ordering::Relaxed)
     }
 
     pub fn leader(&self) -> Option<NodeId> {

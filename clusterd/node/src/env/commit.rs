@@ -557,6 +557,12 @@ async fn commit(env: Arc<Env>, metrics: Metrics, entry: Entry) -> usize {
     match env.propose_at(&command).await {
         Ok(Applied { index, outcomes }) => {
             locks.finish(&outcomes);
+            if outcomes
+                .iter()
+                .any(|outcome| matches!(outcome, Outcome::Stale { .. }))
+            {
+                env.had_stale_commit.store(true, Ordering::Relaxed);
+            }
             let of_catalog = |reply: &Reply| matches!(reply, Reply::Catalog(_));
             if replies.iter().any(of_catalog) && env.applied_in_time(index).await.is_none() {
                 tracing::warn!(index, "a committed catalog change is not applied here yet");

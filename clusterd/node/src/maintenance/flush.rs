@@ -15,6 +15,9 @@ use crate::env::transfer::{blocking, replicate};
 
 /// The tails of all tables may be this many times as large as that of one.
 const TAILS: usize = 2;
+/// The time that a stale transaction gets for its next proof. Flushes of small tails can follow each
+/// other faster than a gateway proves, and would starve its writers.
+const PROOF_PAUSE: Duration = Duration::from_millis(100);
 
 /// About the time in which the fastest writers fill a tenth of a tail.
 pub(super) fn interval(env: &Env) -> Duration {
@@ -56,7 +59,12 @@ async fn round(env: &Env) -> Result<bool> {
         let (files, config) = (env.files(), env.files().config());
         let has_room = |_: &ShardId| files.has_room_for(config.tail_bytes as u64);
         return match to_seal(&state, config).filter(has_room) {
-            Some(shard) => propose(env, PartOp::Seal { shard }).await,
+            Some(shard) => {
+                if env.take_stale_commit() {
+                    env.host().clock.sleep(PROOF_PAUSE).await;
+                }
+                propose(env, PartOp::Seal { shard }).await
+            }
             None => Ok(false),
         };
     };
