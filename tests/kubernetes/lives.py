@@ -2,6 +2,7 @@
 
 import shutil
 import time
+from functools import partial
 
 from cluster import RUN, api_server_stopped, cordoned, run, timed, wait
 from load import expect_answers, load, sized_cluster
@@ -12,7 +13,9 @@ def addresses(release: Release) -> None:
     authority = release.authority()
     hosts = [release.host, f"{release.host}.cluster.local"] + [node["sql_addr"].removesuffix(":6875") for node in release.nodes()]
     for host in hosts:
-        release.sql("select 1", host=host, sslmode="verify-full", sslrootcert=authority)
+        # DNS may still have the address of a pod that was just replaced.
+        query = partial(release.sql, "select 1 as one", host=host, sslmode="verify-full", sslrootcert=authority)
+        wait(host, query, [{"one": 1}], seconds=30)
 
 
 def scale(release: Release) -> None:
