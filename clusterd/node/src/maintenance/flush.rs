@@ -18,6 +18,8 @@ const TAILS: usize = 2;
 /// The time that a stale transaction gets for its next proof. Flushes of small tails can follow each
 /// other faster than a gateway proves, and would starve its writers.
 const PROOF_PAUSE: Duration = Duration::from_millis(100);
+/// There is no pause when all tails together are larger, because they keep growing during it.
+const PAUSE_BYTES_MAX: usize = 8 << 20;
 
 /// About the time in which the fastest writers fill a tenth of a tail.
 pub(super) fn interval(env: &Env) -> Duration {
@@ -60,7 +62,8 @@ async fn round(env: &Env) -> Result<bool> {
         let has_room = |_: &ShardId| files.has_room_for(config.tail_bytes as u64);
         return match to_seal(&state, config).filter(has_room) {
             Some(shard) => {
-                if env.take_stale_commit() {
+                let tail_bytes: usize = state.shards().map(|shard| shard.unsealed_bytes()).sum();
+                if env.take_stale_commit() && tail_bytes <= PAUSE_BYTES_MAX {
                     env.host().clock.sleep(PROOF_PAUSE).await;
                 }
                 propose(env, PartOp::Seal { shard }).await
