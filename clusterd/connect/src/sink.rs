@@ -15,9 +15,8 @@ use crate::{Claim, Failure, FollowOutcome, Run, State};
 const REPORT_PERIOD: Duration = Duration::from_secs(1);
 /// How often the progress moves without changes, so that the database can forget history.
 const IDLE_PERIOD: Duration = Duration::from_secs(10);
-/// A write takes no further batches once it has this many bytes of rows, or this many batches.
+/// A write takes no further batches once it has this many bytes of rows.
 const WRITE_BYTES: usize = 4 << 20;
-const WRITE_BATCHES_MAX: usize = 1000;
 
 /// Where the changes of a sink come from.
 pub trait SinkInput: Send + Sync {
@@ -167,13 +166,11 @@ pub async fn deliver(
 async fn gather(changes: &mut dyn Changes) -> Result<(Batch, usize, Result<(), Failure>), Failure> {
     let mut all = changes.next().await?;
     let mut bytes = all.bytes();
-    for count in 1.. {
+    loop {
         let next = match all.end {
             BatchEnd::Incomplete => Some(Ok(changes.next().await?)),
             BatchEnd::MoreFollows if bytes < WRITE_BYTES => Some(changes.next().await),
-            BatchEnd::Open if bytes < WRITE_BYTES && count < WRITE_BATCHES_MAX => {
-                changes.next().now_or_never()
-            }
+            BatchEnd::Open if bytes < WRITE_BYTES => changes.next().now_or_never(),
             BatchEnd::MoreFollows | BatchEnd::Open | BatchEnd::Closed => None,
         };
         match next {

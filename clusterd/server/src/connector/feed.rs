@@ -3,12 +3,15 @@
 //! A subscription ends where its relation has an error, and cannot begin with too many changes. The
 //! feed then goes on with others.
 
+mod queue;
+
 use catalog::{Catalog, Item, Sink};
 use connect::sink::{Batch, BatchEnd, Changes, FeedStart, SinkInput};
 use connect::{Failure, FailureKind};
 use executor::prepare;
 use frontend::script::run_simple;
 use host::{BoxFuture, TaskHandle};
+use queue::{BatchReceiver, BatchSender};
 use repr::error::{ErrorKind, Result};
 use repr::{Datum, Diff, GlobalId, Row, SqlError, SqlState, Timestamp};
 use session::Session;
@@ -20,7 +23,6 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use syntax::name::quote;
-use tokio::sync::mpsc;
 
 /// The columns of a subscription before those of its relation: timestamp, whether it is progress,
 /// count.
@@ -51,7 +53,7 @@ impl SinkFeed {
 
 impl SinkInput for SinkFeed {
     fn changes(&self, start: FeedStart) -> BoxFuture<'_, Result<Box<dyn Changes>, Failure>> {
-        let (sender, batches) = mpsc::channel(1);
+        let (sender, batches) = queue::channel();
         let mut reader = Reader {
             adapter: Arc::clone(&self.adapter),
             sink: self.sink,
@@ -74,7 +76,7 @@ impl SinkInput for SinkFeed {
 }
 
 struct Subscribed {
-    batches: mpsc::Receiver<Result<Batch, Failure>>,
+    batches: BatchReceiver,
     task: TaskHandle,
 }
 
@@ -125,7 +127,7 @@ struct Reader {
     begins_snapshot: bool,
     /// The sink has all changes before this time.
     upper: Timestamp,
-    batches: mpsc::Sender<Result<Batch, Failure>>,
+    batches: BatchSender,
 }
 
 impl Reader {
@@ -283,8 +285,7 @@ impl Reader {
             None => batch.end,
         };
         self.upper = batch.upper;
-        let sent = self.batches.send(Ok(batch)).await;
-        sent.map_err(|_| SqlError::shutdown())
+        self.batches.send(Ok(batch)).await
     }
 }
 

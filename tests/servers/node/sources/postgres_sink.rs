@@ -84,6 +84,39 @@ fn the_table_follows_shifted_keys_crashes_and_other_views() {
 }
 
 #[test]
+fn the_commits_during_a_slow_write_go_into_the_next_one() {
+    run(async {
+        let (server, _, _node, sql) = connected("").await;
+        let target = server.target().connect().await.expect("a session");
+        all(
+            &sql,
+            &[
+                "create table t (id int primary key, v int)",
+                "insert into t values (0)",
+                &sink("s", "t", "table 't'"),
+            ],
+        )
+        .await;
+        soon_same(&sql, &target, ROWS).await;
+        let delay = "create function delay() returns trigger language plpgsql as 'begin perform pg_sleep(0.5); return null; end';
+            create trigger delay after insert on t execute function delay()";
+        all(&target, &[delay]).await;
+        for id in 1..=1500 {
+            all(&sql, &[&format!("insert into t values ({id})")]).await;
+        }
+        let written = column(&target, "select max(id) from t").await;
+        soon_same(&sql, &target, ROWS).await;
+        let later_writes = format!("select count(distinct xmin::text) from t where id > {written}");
+        let later_writes: u32 = column(&target, &later_writes)
+            .await
+            .parse()
+            .expect("a count");
+        // One write was running, and the next may have begun before the feed had the last rows.
+        assert!(later_writes <= 3, "{later_writes} transactions");
+    });
+}
+
+#[test]
 fn a_partitioned_tree_is_written_whole_and_filled_again() {
     run(async {
         let (server, _, _node, sql) = connected("").await;
