@@ -302,6 +302,13 @@ impl Locks {
         self.waiting.values().map(holders).collect()
     }
 
+    /// The locks that a session waits for.
+    pub fn awaited_by(&self, session: &Session) -> &[(LockObject, RowLockMode)] {
+        self.places
+            .get(session)
+            .map_or(&[], |place| &self.waiting[place].targets)
+    }
+
     /// Tells which locks a session could have at once.
     pub fn free_for<'a>(&'a self, session: &'a Session) -> impl Fn(&LockTarget) -> bool + 'a {
         let wanted = self.wanted_before(u64::MAX, session);

@@ -3,7 +3,7 @@
 
 use super::granted::RESTORE_ID;
 use super::metrics::LockMetrics;
-use super::table::LockTable;
+use super::table::{LockTable, WaitInLog, WaitsInLog};
 use catalog::session::{Gateway, Session};
 use protocol::locks::{
     AcquireRequest, DelegatedLock, GATEWAY_SESSION, LockAnswer, LockCommand, LockReport,
@@ -224,7 +224,7 @@ impl LockManager {
             self.restoring.clear();
             self.resume_deferred();
         }
-        let in_log = self.durable.awaited_holders();
+        let in_log = self.waits_in_log();
         if !in_log.is_empty() {
             self.table.break_cycles(&in_log);
         }
@@ -352,6 +352,21 @@ impl LockManager {
                 self.acquire(session, request);
             }
         }
+    }
+
+    fn waits_in_log(&self) -> WaitsInLog {
+        let wait = |(session, holders)| {
+            let targets = self.durable.awaited_by(&session).iter();
+            let locks = targets
+                .flat_map(|&(object, mode)| Lock::of_durable(object, mode))
+                .collect();
+            (session, WaitInLog { locks, holders })
+        };
+        self.durable
+            .awaited_holders()
+            .into_iter()
+            .map(wait)
+            .collect()
     }
 
     fn watch_log(&self) {

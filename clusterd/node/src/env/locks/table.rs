@@ -14,7 +14,7 @@ use protocol::locks::{AcquireRequest, Acquisition, LockAnswer, LockReport, LockW
 use state::lock::{Lock, LockMode, LockObject};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-pub(super) use deadlock::WaitsInLog;
+pub(super) use deadlock::{WaitInLog, WaitsInLog};
 
 /// A report names at most this many holders for each waiter.
 const BLOCKERS_MAX: usize = 100;

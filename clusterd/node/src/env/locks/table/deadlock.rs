@@ -4,8 +4,10 @@
 //! Each new wait starts a search for a path back to the waiter. A cycle is resolved by the first of
 //! these that applies, and the search is repeated:
 //! 1. A waiter of the cycle returns its provisional locks. Their order was not the client's choice.
-//! 2. If the cycle needs the order of a queue, the later waiter passes that queue.
-//! 3. Otherwise the cycle is a deadlock, and one request is refused.
+//! 2. A session that waits in the log returns the manager's grant of the locks that it waits for.
+//!    The manager gave them too early, when another session's lock was on its way into the log.
+//! 3. If the cycle needs the order of a queue, the later waiter passes that queue.
+//! 4. Otherwise the cycle is a deadlock, and one request is refused.
 //!
 //! Each step removes waits from the graph, so the search ends. For example, A shares a table, and B
 //! waits for it exclusively. C, which holds a row, wants to share the table and queues behind B. If
@@ -17,8 +19,14 @@ use protocol::locks::LockAnswer;
 use state::lock::{Lock, LockMode, LockObject};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// For each session that waits in the log's own queue, the holders that it waits for.
-pub(in crate::env::locks) type WaitsInLog = BTreeMap<Session, BTreeSet<Session>>;
+/// The sessions that wait in the log's own queue.
+pub(in crate::env::locks) type WaitsInLog = BTreeMap<Session, WaitInLog>;
+
+/// The locks that a session waits for, and their holders.
+pub(in crate::env::locks) struct WaitInLog {
+    pub locks: Vec<Lock>,
+    pub holders: BTreeSet<Session>,
+}
 
 /// Why a session of a cycle waits for the next one.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -41,7 +49,7 @@ impl LockTable {
                 && let Some(cycle) = (self.find_cycle(session, in_log, false))
                     .or_else(|| self.find_cycle(session, in_log, true))
             {
-                self.resolve(session, &cycle);
+                self.resolve(session, &cycle, in_log);
             }
         }
     }
@@ -57,7 +65,7 @@ impl LockTable {
                 .is_some_and(|lock| !self.queues[&lock.object].is_last(session))
     }
 
-    fn resolve(&mut self, start: Session, cycle: &[(Session, WaitReason)]) {
+    fn resolve(&mut self, start: Session, cycle: &[(Session, WaitReason)], in_log: &WaitsInLog) {
         let mut sessions = cycle.iter().map(|(session, _)| *session);
         let has_provisional = |session: &Session| {
             let request = self
@@ -81,11 +89,26 @@ impl LockTable {
                     })
                 )
         };
+        let early_grant = |session: Session| {
+            let is_contended = |lock: &Lock| {
+                cycle
+                    .iter()
+                    .filter_map(|(waiter, _)| self.awaited(waiter))
+                    .any(|awaited| awaited.object == lock.object)
+            };
+            let mut locks = in_log.get(&session)?.locks.iter();
+            let lock = locks.find(|lock| {
+                !lock.object.is_relation() && self.holds(&session, lock) && is_contended(lock)
+            })?;
+            Some((session, *lock))
+        };
         let queued = cycle
             .iter()
             .find(|(_, reason)| *reason == WaitReason::EarlierWaiter);
         if let Some(waiter) = sessions.clone().find(has_provisional) {
             self.preempt(waiter);
+        } else if let Some((session, lock)) = sessions.clone().find_map(early_grant) {
+            self.give_back(session, &[lock]);
         } else if let Some((waiter, _)) = queued.filter(|_| !fault_injection::is("h75")) {
             self.let_pass(*waiter);
         } else {
@@ -109,7 +132,7 @@ impl LockTable {
             let logged = in_log
                 .get(&waiter)
                 .into_iter()
-                .flatten()
+                .flat_map(|wait| &wait.holders)
                 .filter(|holder| **holder != waiter);
             let mut awaited: Vec<_> = logged.map(|holder| (*holder, WaitReason::Holder)).collect();
             if let Some(lock) = self.awaited(&waiter).filter(|_| !covered.contains(&waiter)) {

@@ -162,6 +162,28 @@ fn later_requests_pass_a_waiter_that_yields() {
 }
 
 #[test]
+fn a_grant_that_the_log_has_not_confirmed_is_no_part_of_a_deadlock() {
+    let update = row(1, Exclusive);
+    // A wait in the log for another row does close a deadlock.
+    for (key, answer) in [
+        (1, LockAnswer::Granted),
+        (2, LockAnswer::Deadlock(update.object)),
+    ] {
+        let table = &mut LockTable::default();
+        assert_eq!(wait(table, 2, &[update]), Some(LockAnswer::Granted));
+        // The last leader has granted this lock, and it reaches the log first.
+        table.set_durable(session(1), Some(1), &[row(key, Share)]);
+        assert_eq!(wait(table, 1, &[update]), None);
+        let in_log = WaitInLog {
+            locks: vec![row(key, Exclusive)],
+            holders: [session(1)].into(),
+        };
+        table.break_cycles(&[(session(2), in_log)].into());
+        assert_eq!(table.take_answers(), [(session(1), 1, answer)]);
+    }
+}
+
+#[test]
 fn only_the_log_ends_durable_locks() {
     let table = &mut LockTable::default();
     table.set_durable(session(1), Some(1), &[row(1, Exclusive)]);
