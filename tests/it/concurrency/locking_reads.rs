@@ -242,6 +242,34 @@ fn key_share_allows_updates_of_other_columns() {
 }
 
 #[test]
+fn an_update_that_has_waited_for_another_lock_passes_key_share() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = two_sessions(
+            &node,
+            "create table p (id int primary key, v int); insert into p values (1, 0)",
+        )
+        .await;
+        let _sharer = node
+            .sql_after("begin; select id from p where id = 1 for key share")
+            .await;
+        must(&b, "set lock_timeout = '20s'").await;
+        for mode in ["share", "no key update"] {
+            must(
+                &a,
+                &format!("begin; select v from p where id = 1 for {mode}"),
+            )
+            .await;
+            assert_eq!(
+                after_wait(&b, "update p set v = v + 1 where id = 1", &a, "commit").await,
+                OK
+            );
+        }
+        assert_eq!(column(&a, "select v from p").await, "2");
+    });
+}
+
+#[test]
 fn a_child_waits_for_the_lock_on_its_parent() {
     run(async {
         let node = Node::start();

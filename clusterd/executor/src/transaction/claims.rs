@@ -11,6 +11,7 @@ use crate::transaction::legacy_locks;
 use crate::transaction::locks::{self, check_definitions, lock_or_retry, lock_relations};
 use catalog::Item;
 use catalog::item::keys_of;
+use catalog::lock_mode::RowLockMode;
 use repr::{Diff, GlobalId, Level, Row, ShardId};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
@@ -249,18 +250,21 @@ pub(super) fn commit_locks(attempt: &mut Attempt<'_>) -> WantedLocks {
         object: LockObject::Sequence { id },
         mode: LockMode::RowExclusive,
     }));
-    let for_locked = locked_by_others(attempt)
-        .into_iter()
-        .map(|object| match object {
-            LockObject::Table { shard } => Lock::all_rows(shard, LockMode::RowExclusive),
-            object => Lock {
-                object,
-                mode: LockMode::AccessExclusive,
-            },
-        });
-    wanted
-        .locks
-        .extend(for_locked.filter(|_| level >= TABLE_LOCKS_LEVEL));
+    if level >= TABLE_LOCKS_LEVEL {
+        let taken = locked_by_others(attempt)
+            .into_iter()
+            .map(|(object, mode)| match object {
+                LockObject::Table { shard } => Lock::all_rows(shard, LockMode::RowExclusive),
+                object => Lock {
+                    object,
+                    mode: mode.lock_mode(),
+                },
+            });
+        let taken = Vec::from_iter(taken);
+        // If the session believes that it has one of them, it has lost it, and has to wait again.
+        locks::release(attempt, &taken);
+        wanted.locks.extend(taken);
+    }
     wanted.locks = attempt
         .held_locks_mut()
         .missing(locks::in_order(wanted.locks, level));
@@ -270,7 +274,7 @@ pub(super) fn commit_locks(attempt: &mut Attempt<'_>) -> WantedLocks {
 /// The rows that other sessions have locked in the log, and that keep the transaction from
 /// committing. A large write is not compared row by row, so these may be rows that it has not
 /// claimed.
-pub(super) fn locked_by_others(attempt: &Attempt<'_>) -> Vec<LockObject> {
+pub(super) fn locked_by_others(attempt: &Attempt<'_>) -> Vec<(LockObject, RowLockMode)> {
     let view = attempt.adapter.env.storage().view();
     if view.locks().is_empty() {
         return vec![];

@@ -110,7 +110,7 @@ pub(super) fn of_reference(claim: &Claim, writer: Writer) -> Option<[Lock; 2]> {
 /// Waits for sessions that have locked rows which this transaction changes.
 pub(super) async fn wait_for_written_rows(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
     loop {
-        let rows = locked_by_others(attempt);
+        let rows = Vec::from_iter(locked_by_others(attempt).into_iter().map(|(row, _)| row));
         let Some(table) = rows.first().and_then(LockObject::shard) else {
             return Ok(());
         };
@@ -138,7 +138,8 @@ pub(crate) async fn lock_changed_rows(
 ) -> Result<(), Failure> {
     let rows = {
         let view = attempt.adapter.env.storage().view();
-        view.locks_in_the_way(attempt.context.session(), table, false, updates)
+        let locked = view.locks_in_the_way(attempt.context.session(), table, false, updates);
+        Vec::from_iter(locked.into_keys())
     };
     if rows.is_empty() {
         return Ok(());

@@ -367,21 +367,23 @@ impl Locks {
 
     /// The locks of other sessions that forbid these changes of a table's rows. With
     /// `passes_key_share`, a row that is locked only FOR KEY SHARE may change if its key remains.
+    /// Each object comes with the mode in which the writer has to wait for it.
     pub(super) fn in_the_way<'r>(
         &self,
         session: &Session,
         shard: &Shard,
         changes: TableChanges<impl Iterator<Item = (RowRef<'r>, Diff)>>,
         passes_key_share: bool,
-    ) -> BTreeSet<LockObject> {
+    ) -> BTreeMap<LockObject, RowLockMode> {
+        let for_update = |object| (object, RowLockMode::Update);
         let others = |object: &LockObject| self.is_held_by_others(session, object);
         let all = LockObject::Table { shard: shard.id() };
-        let mut found = BTreeSet::from_iter(others(&all).then_some(all));
+        let mut found = BTreeMap::from_iter(others(&all).then_some(for_update(all)));
         if changes.deletes_many || changes.count > COMPARED_ROWS_MAX {
             let held = self.entries().filter(|entry| entry.granted);
             let held = held.map(|entry| entry.object);
             let of_table = held.filter(|o| o.table().is_some_and(|(id, _)| id == shard.id()));
-            found.extend(of_table.filter(others));
+            found.extend(of_table.filter(others).map(for_update));
             return found;
         }
         let spaces: Vec<u32> = self
@@ -411,14 +413,17 @@ impl Locks {
                 }
             }
         }
-        let may_update = |object: &LockObject| {
-            passes_key_share
-                && !self.is_taken(session, object, RowLockMode::NoKeyUpdate, &Wanted::new())
-        };
-        let forbidden = locked
-            .into_iter()
-            .filter(|(object, (is_deleted, sum))| *is_deleted && (*sum < 0 || !may_update(object)));
-        found.extend(forbidden.map(|(object, _)| object));
+        for (object, (is_deleted, sum)) in locked {
+            let keeps_key = passes_key_share && sum >= 0;
+            let mode = if keeps_key {
+                RowLockMode::NoKeyUpdate
+            } else {
+                RowLockMode::Update
+            };
+            if is_deleted && (!keeps_key || self.is_taken(session, &object, mode, &Wanted::new())) {
+                found.insert(object, mode);
+            }
+        }
         found
     }
 

@@ -1,8 +1,9 @@
 //! Checks a transaction's writes against locks, and its lock requests against the rows that it
 //! read.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
+use catalog::lock_mode::RowLockMode;
 use catalog::session::Session;
 use repr::{Diff, Row, RowRef, ShardId};
 
@@ -20,12 +21,12 @@ impl State {
         shard: ShardId,
         truncates: bool,
         updates: &[(Row, Diff)],
-    ) -> BTreeSet<LockObject> {
+    ) -> BTreeMap<LockObject, RowLockMode> {
         let Some(shard) = self.shards.get(&shard) else {
-            return BTreeSet::new();
+            return BTreeMap::new();
         };
         if self.locks.rows_of(shard.id()) == 0 {
-            return BTreeSet::new();
+            return BTreeMap::new();
         }
         let changes = TableChanges {
             deletes_many: truncates,
