@@ -204,9 +204,17 @@ impl MemoryMonitor {
             if next == limit_bytes {
                 return usage;
             }
+            let is_least = !self.cache.can_shrink(next);
             // Freeing gigabytes of blocks takes long.
-            host::block_in_place(|| files.set_cache_limit(next));
-            if next < bytes {
+            host::block_in_place(|| {
+                files.set_cache_limit(next);
+                // The remaining blocks are scattered over the allocator's pages, and keep about
+                // twenty times their size resident. Blocks that are read again lie together.
+                if is_least {
+                    files.clear_cache();
+                }
+            });
+            if is_least || next < bytes {
                 usage = self.release();
             }
             if usage.left > 0 {

@@ -160,6 +160,11 @@ impl PartFiles {
         self.caches.blocks.set_capacity(bytes);
     }
 
+    /// Evicts all blocks.
+    pub fn clear_cache(&self) {
+        self.caches.blocks.clear();
+    }
+
     /// Bytes of the local file, unchecked.
     pub fn read(&self, id: PartId, extent: Extent) -> Result<Vec<u8>> {
         let open = || {
