@@ -5,13 +5,17 @@
 //! leader commits the new [`Level`], each node applies it at the same entry of the log, and older
 //! binaries are refused from there on.
 //!
-//! To add such a change: compare the catalog's level with the one that brings it, and do below it
+//! To add such a change: name it in [`Feature`], ask the catalog's level for it, and do without it
 //! exactly what the older release does. After a release, the next change of this kind needs a new
 //! level: raise [`Level::NEWEST`] and the version in the root `Cargo.toml`, and add a line to
 //! `RELEASES`.
 
+mod feature;
+
 use serde::{Deserialize, Serialize};
 use std::fmt;
+
+pub use feature::Feature;
 
 /// The feature level that every member of an environment understands. It only rises.
 #[derive(
@@ -21,11 +25,12 @@ use std::fmt;
 pub struct Level(pub u32);
 
 /// The first release of each level.
-const RELEASES: [((u64, u64, u64), Level); 4] = [
+const RELEASES: [((u64, u64, u64), Level); 5] = [
     ((0, 1, 0), Level(0)),
     ((0, 2, 0), Level(1)),
     ((0, 3, 0), Level(2)),
     ((0, 4, 0), Level(3)),
+    ((0, 5, 0), Level(4)),
 ];
 
 /// Between a version and the level at which the node was told to stay.
@@ -33,7 +38,13 @@ const HELD_AT: &str = "+level.";
 
 impl Level {
     /// The highest level that this binary knows.
-    pub const NEWEST: Level = Level(3);
+    pub const NEWEST: Level = Level(4);
+
+    /// Whether an environment at this level may use the feature.
+    #[inline]
+    pub const fn has(self, feature: Feature) -> bool {
+        self.0 >= feature.level().0
+    }
 
     /// The highest level that a node understands, by the version it announces. A release newer than
     /// this one counts as [`Level::NEWEST`]; no version, or one that cannot be read, as level 0.
@@ -89,7 +100,9 @@ mod tests {
             ("0.3.0+level.1", 1),
             ("0.4.0", 3),
             ("0.4.0+level.2", 2),
-            ("1.0.0", 3),
+            ("0.5.0", 4),
+            ("0.5.0+level.3", 3),
+            ("1.0.0", 4),
             ("nonsense", 0),
         ] {
             assert_eq!(Level::of_version(version), Level(level), "{version:?}");

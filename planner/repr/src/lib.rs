@@ -57,7 +57,7 @@ pub use format::FormatCtx;
 pub use ids::{ClusterId, DatabaseId, GlobalId, NodeId, ReplicaId, RoleId, SchemaId, ShardId};
 pub use inet::Inet;
 pub use json::JsonbRef;
-pub use level::Level;
+pub use level::{Feature, Level};
 pub use network::Network;
 pub use numeric::{Decimal, Numeric, NumericError};
 pub use order::{order_prefix, prefix_is_exact};
