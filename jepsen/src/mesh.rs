@@ -188,7 +188,7 @@ async fn form(options: &Options, dir: &Path) -> Result<Mesh, MeshError> {
     let formed = match options.network {
         Network::Loopback => return Mesh::form_with(binary, dir, nodes, change).await,
         Network::Namespaces | Network::TryNamespaces => {
-            Mesh::form_in_namespaces(binary, dir, nodes, change).await
+            Mesh::form_in_namespaces(binary, dir, nodes, None, change).await
         }
     };
     match formed {

@@ -13,3 +13,4 @@ mod placement;
 mod pool;
 mod processes;
 mod processes_placement;
+mod relay;

@@ -3,9 +3,15 @@
 //!
 //! Nodes are named by their place in the list, from 0; the id that the environment gave each of
 //! them is another thing ([`Mesh::id`]).
+//!
+//! The links and the syncs of a mesh from [`Mesh::form_over`] can be made slow. The variable
+//! [`link::ROUND_TRIP_VARIABLE`] puts a delay between the nodes of all other meshes.
 
+pub mod link;
 pub mod namespaces;
+pub mod relay;
 pub mod roles;
+pub mod syncs;
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
@@ -15,8 +21,11 @@ use std::time::{Duration, Instant};
 use crate::server::{Launch, Server, StartError, free_addr_of, http_post};
 use crate::sql::{Sql, Target};
 
+use link::Link;
 use namespaces::{NamespaceError, Namespaces};
+use relay::Relay;
 use roles::Roles;
+use syncs::Syncs;
 
 /// How long all nodes together may take until each says that it is ready.
 const READY_WITHIN: Duration = Duration::from_secs(60);
@@ -32,6 +41,12 @@ pub enum MeshError {
     Command { command: String, reason: String },
     #[error("no network namespaces")]
     Namespaces(#[from] NamespaceError),
+    #[error("{name} must be a number of milliseconds, not {0:?}", name = link::ROUND_TRIP_VARIABLE)]
+    RoundTrip(String),
+    #[error("cannot relay the packets between the nodes: {0}")]
+    Relay(#[source] std::io::Error),
+    #[error("cannot delay the syncs of the nodes: {0}")]
+    Syncs(#[source] std::io::Error),
     #[error("node at place {place}: {source}")]
     Start {
         place: usize,
@@ -65,6 +80,8 @@ pub struct Mesh {
     recipes: Vec<Launch>,
     /// The mesh addresses of all.
     join: String,
+    relay: Option<Relay>,
+    syncs: Option<Syncs>,
     /// Where they run, if not on loopback. Goes after the nodes.
     namespaces: Option<Namespaces>,
 }
@@ -90,19 +107,28 @@ impl Mesh {
         count: usize,
         change: impl Fn(Launch) -> Launch,
     ) -> Result<Mesh, MeshError> {
-        let recipe = |place| {
-            let host = own_host(place);
-            let launch = Launch::new(binary, node_dir(dir, place))
-                .sql_addr(free_addr_of(host))
-                .http_addr(free_addr_of(host))
-                .mesh_addr(free_udp_addr_of(host));
-            change(launch.arg("--fault-injection"))
-        };
-        Mesh::start(binary, (0..count).map(recipe).collect(), None).await
+        let recipes = (0..count).map(|place| change(loopback_recipe(binary, dir, place)));
+        Mesh::start(binary, recipes.collect(), None, None).await
     }
 
-    /// Like [`Mesh::form_with`], each node in a network namespace of its own: the kernel enforces
-    /// partitions.
+    /// Like [`Mesh::form_with`], with this link between all nodes. [`Mesh::relay`] changes the
+    /// links later, and [`Mesh::syncs`] delays syncs.
+    ///
+    /// # Errors
+    /// As those of [`Mesh::form`].
+    pub async fn form_over(
+        binary: &Path,
+        dir: &Path,
+        count: usize,
+        link: Link,
+        change: impl Fn(Launch) -> Launch,
+    ) -> Result<Mesh, MeshError> {
+        let recipes = (0..count).map(|place| change(loopback_recipe(binary, dir, place)));
+        Mesh::start(binary, recipes.collect(), Some(link), None).await
+    }
+
+    /// Like [`Mesh::form_with`], or with a link like [`Mesh::form_over`], but each node is in a
+    /// network namespace of its own: the kernel enforces partitions.
     ///
     /// # Errors
     /// As those of [`Mesh::form`], and if the machine does not permit it.
@@ -110,6 +136,7 @@ impl Mesh {
         binary: &Path,
         dir: &Path,
         count: usize,
+        link: Option<Link>,
         change: impl Fn(Launch) -> Launch,
     ) -> Result<Mesh, MeshError> {
         let namespaces = Namespaces::make(count)?;
@@ -124,24 +151,35 @@ impl Mesh {
                 .args(&["--fault-injection", "--insecure"])
         };
         let recipes = (0..count).map(recipe).map(change).collect();
-        Mesh::start(binary, recipes, Some(namespaces)).await
+        Mesh::start(binary, recipes, link, Some(namespaces)).await
     }
 
     async fn start(
         binary: &Path,
         recipes: Vec<Launch>,
+        link: Option<Link>,
         namespaces: Option<Namespaces>,
     ) -> Result<Mesh, MeshError> {
+        let syncs = link.map(|_| Syncs::new());
+        let relay = link.or(Link::from_environment()?).map(Relay::start);
         let addrs = recipes.iter().map(|launch| launch.mesh_address());
         let join: Vec<String> = addrs.map(|addr| addr.to_string()).collect();
         let mut mesh = Mesh {
             nodes: Vec::new(),
             ids: Vec::new(),
             binary: binary.to_owned(),
-            recipes,
+            recipes: Vec::new(),
             join: join.join(","),
+            relay: relay.transpose().map_err(MeshError::Relay)?,
+            syncs: syncs.transpose().map_err(MeshError::Syncs)?,
             namespaces,
         };
+        if let (Some(namespaces), Some(relay)) = (&mesh.namespaces, &mesh.relay) {
+            namespaces.route_through(relay)?;
+        }
+        for (place, recipe) in recipes.into_iter().enumerate() {
+            mesh.recipes.push(mesh.attach(place, recipe)?);
+        }
         let token = mesh.command(&["token", "new"])?;
         for place in 0..mesh.recipes.len() {
             let server = mesh.founder(place, &token).spawn();
@@ -149,12 +187,28 @@ impl Mesh {
             mesh.nodes.push(server);
         }
         mesh.wait_ready(READY_WITHIN)?;
+        if mesh.syncs.is_some() {
+            let loaded = mesh.nodes.iter().try_for_each(Syncs::check_loaded);
+            loaded.map_err(MeshError::Syncs)?;
+        }
         for place in 0..mesh.count() {
             let roles = mesh.roles(place, None).await?;
             mesh.ids.push(roles.gateway);
         }
         mesh.wait_whole(READY_WITHIN).await?;
         Ok(mesh)
+    }
+
+    /// Connects a node to the relay and to the delays of syncs, if the mesh has them.
+    fn attach(&self, place: usize, mut launch: Launch) -> Result<Launch, MeshError> {
+        if let (Some(relay), None) = (&self.relay, &self.namespaces) {
+            let bound = relay.attach_udp(place, launch.mesh_address());
+            launch = launch.behind_relay(bound.map_err(MeshError::Relay)?);
+        }
+        if let Some(syncs) = &self.syncs {
+            launch = syncs.attach(place, launch);
+        }
+        Ok(launch)
     }
 
     /// The line with which a new environment is formed.
@@ -208,12 +262,37 @@ impl Mesh {
     /// # Errors
     /// If there is no token, or the node does not come in.
     pub async fn join_anew(&mut self, place: usize, through: usize) -> Result<(), MeshError> {
-        let at = self.nodes[through].sql_addr().to_string();
-        let token = self.command(&["token", "new", "--sql-addr", &at])?;
-        let started = |source| MeshError::Start { place, source };
-        self.nodes[place] = self.newcomer(place, &token).start().map_err(started)?;
+        self.nodes[place] = self.start_newcomer(place, through)?;
         self.ids[place] = self.roles(place, None).await?.gateway;
         Ok(())
+    }
+
+    /// Lets one more node below `dir` join a mesh on loopback, with a token that the node at
+    /// `through` has made. Returns its place when it is ready.
+    ///
+    /// # Errors
+    /// As those of [`Mesh::join_anew`].
+    pub async fn add_node(
+        &mut self,
+        dir: &Path,
+        through: usize,
+        change: impl FnOnce(Launch) -> Launch,
+    ) -> Result<usize, MeshError> {
+        assert!(self.namespaces.is_none(), "the mesh is not on loopback");
+        let place = self.count();
+        let recipe = change(loopback_recipe(&self.binary, dir, place));
+        self.recipes.push(self.attach(place, recipe)?);
+        self.nodes.push(self.start_newcomer(place, through)?);
+        let id = self.roles(place, None).await?.gateway;
+        self.ids.push(id);
+        Ok(place)
+    }
+
+    fn start_newcomer(&self, place: usize, through: usize) -> Result<Server, MeshError> {
+        let at = self.nodes[through].sql_addr().to_string();
+        let token = self.command(&["token", "new", "--sql-addr", &at])?;
+        let started = self.newcomer(place, &token).start();
+        started.map_err(|source| MeshError::Start { place, source })
     }
 
     /// How many nodes there are, dead ones included.
@@ -363,7 +442,7 @@ impl Mesh {
         change: impl FnOnce(Launch) -> Launch,
     ) -> Result<(), MeshError> {
         let launch = change(self.nodes[place].launch().clone());
-        let fresh = launch.spawn();
+        let fresh = self.attach(place, launch)?.spawn();
         self.nodes[place] = fresh.map_err(|source| MeshError::Start { place, source })?;
         Ok(())
     }
@@ -418,7 +497,7 @@ impl Mesh {
         self.order(other, &format!("cut peer={}", self.id(one)))
     }
 
-    /// Every running node forgets its faults.
+    /// Every running node forgets its faults. Slow links and syncs stay slow.
     ///
     /// # Errors
     /// As those of [`Mesh::order`].
@@ -432,6 +511,22 @@ impl Mesh {
             }
         }
         Ok(())
+    }
+
+    /// The links between the nodes.
+    ///
+    /// # Panics
+    /// If the mesh was formed without a link.
+    pub fn relay(&self) -> &Relay {
+        self.relay.as_ref().expect("a mesh from `form_over`")
+    }
+
+    /// The delays of the nodes' syncs.
+    ///
+    /// # Panics
+    /// If the mesh was formed without a link.
+    pub fn syncs(&self) -> &Syncs {
+        self.syncs.as_ref().expect("a mesh from `form_over`")
     }
 
     /// The network namespaces of the nodes, if they have any.
@@ -458,6 +553,15 @@ impl Mesh {
         });
         ends.collect()
     }
+}
+
+fn loopback_recipe(binary: &Path, dir: &Path, place: usize) -> Launch {
+    let host = own_host(place);
+    Launch::new(binary, node_dir(dir, place))
+        .sql_addr(free_addr_of(host))
+        .http_addr(free_addr_of(host))
+        .mesh_addr(free_udp_addr_of(host))
+        .arg("--fault-injection")
 }
 
 /// The data directory of the node at `place`.

@@ -49,6 +49,8 @@ pub struct Launch {
     sql_addr: SocketAddr,
     http_addr: SocketAddr,
     mesh_addr: SocketAddr,
+    /// The address that the node binds if a relay listens on `mesh_addr`.
+    behind_relay: Option<SocketAddr>,
     args: Vec<String>,
     env: Vec<(String, String)>,
     wrapper: Vec<String>,
@@ -64,6 +66,7 @@ impl Launch {
             sql_addr: free_addr(),
             http_addr: free_addr(),
             mesh_addr: SocketAddr::from(([127, 0, 0, 1], 0)),
+            behind_relay: None,
             args: Vec::new(),
             env: vec![
                 ("CLUSTERD_MEMORY_LIMIT".to_owned(), MEMORY_LIMIT.to_owned()),
@@ -96,6 +99,13 @@ impl Launch {
     /// Uses this mesh address instead of any free one.
     pub fn mesh_addr(mut self, addr: SocketAddr) -> Launch {
         self.mesh_addr = addr;
+        self.behind_relay = None;
+        self
+    }
+
+    /// Binds this address, and only advertises the mesh address.
+    pub(crate) fn behind_relay(mut self, bound: SocketAddr) -> Launch {
+        self.behind_relay = Some(bound);
         self
     }
 
@@ -114,6 +124,11 @@ impl Launch {
         self.mesh_addr
     }
 
+    /// The UDP address that it binds. Behind a relay, that is not [`Launch::mesh_address`].
+    pub fn bound_mesh_address(&self) -> SocketAddr {
+        self.behind_relay.unwrap_or(self.mesh_addr)
+    }
+
     /// Adds one command line argument.
     pub fn arg(mut self, arg: impl Into<String>) -> Launch {
         self.args.push(arg.into());
@@ -123,6 +138,12 @@ impl Launch {
     /// Adds several command line arguments.
     pub fn args(mut self, args: &[&str]) -> Launch {
         self.args.extend(args.iter().map(|arg| (*arg).to_owned()));
+        self
+    }
+
+    /// Removes a command line argument that has no value.
+    pub fn without_arg(mut self, arg: &str) -> Launch {
+        self.args.retain(|other| other != arg);
         self
     }
 
@@ -164,7 +185,10 @@ impl Launch {
         words.extend(["--data-dir".to_owned(), self.data_dir.display().to_string()]);
         words.extend(["--sql-addr".to_owned(), self.sql_addr.to_string()]);
         words.extend(["--http-addr".to_owned(), self.http_addr.to_string()]);
-        words.extend(["--mesh-addr".to_owned(), self.mesh_addr.to_string()]);
+        words.extend([
+            "--mesh-addr".to_owned(),
+            self.bound_mesh_address().to_string(),
+        ]);
         words.extend(self.args.iter().cloned());
         let mut command = Command::new(&words[0]);
         command
@@ -172,6 +196,10 @@ impl Launch {
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
+        if self.behind_relay.is_some() {
+            // Unlike the flag, the variable can be overridden by a test's own arguments.
+            command.env("CLUSTERD_ADVERTISE_ADDR", self.mesh_addr.to_string());
+        }
         command.envs(self.env.iter().map(|(k, v)| (k, v)));
         let mut child = command.spawn().map_err(|source| StartError::Spawn {
             binary: self.binary.clone(),

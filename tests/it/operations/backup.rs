@@ -201,7 +201,7 @@ fn three_nodes_become_one_which_others_join_and_the_old_ones_refuse() {
         // In the place of an old node, whose peers are still there.
         let gone = 0;
         mesh.node_mut(gone).kill9();
-        let at = mesh.node(gone).launch().mesh_address();
+        let at = mesh.node(gone).launch().bound_mesh_address();
         let launch = Launch::new(binary(), &new_dir).mesh_addr(at);
         let new = launch.start().expect("ready");
         let there = session(&new).await;

@@ -10,6 +10,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::{Command, Output};
 
+use super::relay::Relay;
+
 /// Where administrators' programs are, also for those whose PATH does not say so.
 const PATH: &str = "/usr/sbin:/sbin:/usr/local/sbin:/usr/bin:/bin";
 /// The prefix of bridge and namespace names; the process id follows.
@@ -18,6 +20,8 @@ const PREFIX: &str = "cdb";
 const HIGH: u8 = 213;
 /// The bridge's own address in the network.
 const BRIDGE: u8 = 254;
+/// A sender's burst waits in its TUN device while the relay's thread does not run.
+const TUN_QUEUE_PACKETS: usize = 10_000;
 /// The table of the packet filter in each namespace: nothing is dropped yet.
 const TABLE: &str = "add table inet cuts; add chain inet cuts input { type filter hook input priority 0; policy accept; }";
 
@@ -32,6 +36,8 @@ pub enum NamespaceError {
     },
     #[error("`{command}`: {reason}")]
     Refused { command: String, reason: String },
+    #[error("cannot create a TUN device: {0}")]
+    Tun(#[source] std::io::Error),
 }
 
 /// Namespaces of nodes, by place. Dropping it takes all of them away; their processes must have
@@ -88,6 +94,27 @@ impl Namespaces {
         self.nft(place, TABLE)
     }
 
+    /// Routes all packets between the namespaces through the relay. The test still uses the bridge.
+    pub(super) fn route_through(&self, relay: &Relay) -> Result<(), NamespaceError> {
+        for place in 0..self.count {
+            let (name, own) = (self.name(place), self.host(place));
+            let device = format!("{}t{place}", self.prefix);
+            let attached = relay.attach_tun(place, &device, own);
+            attached.map_err(NamespaceError::Tun)?;
+            ip(&format!("link set {device} netns {name}"))?;
+            ip(&format!(
+                "-n {name} link set {device} txqueuelen {TUN_QUEUE_PACKETS} up"
+            ))?;
+            for other in (0..self.count).filter(|other| *other != place) {
+                let other = self.host(other);
+                ip(&format!(
+                    "-n {name} route add {other} dev {device} src {own}"
+                ))?;
+            }
+        }
+        Ok(())
+    }
+
     fn name(&self, place: usize) -> String {
         format!("{}n{place}", self.prefix)
     }
@@ -96,10 +123,13 @@ impl Namespaces {
         Ipv4Addr::new(10, HIGH, self.network, host)
     }
 
+    fn host(&self, place: usize) -> Ipv4Addr {
+        self.ip(u8::try_from(place + 1).expect("fewer nodes than addresses"))
+    }
+
     /// Where a node listens, reached from here and from the other nodes.
     pub fn addr(&self, place: usize, port: u16) -> SocketAddr {
-        let host = u8::try_from(place + 1).expect("fewer nodes than addresses");
-        SocketAddr::new(IpAddr::V4(self.ip(host)), port)
+        SocketAddr::new(IpAddr::V4(self.host(place)), port)
     }
 
     /// The command prefix that runs a program in the namespace at `place`, without forking.
@@ -153,6 +183,10 @@ impl Namespaces {
 
 impl Drop for Namespaces {
     fn drop(&mut self) {
+        // A deleted namespace frees these names only later, and the next mesh needs them.
+        for place in 0..self.count {
+            let _ = ip(&format!("link del {}v{place}", self.prefix));
+        }
         take_away(&self.prefix);
     }
 }
