@@ -265,6 +265,45 @@ fn sources(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
+/// Whether the line compares a feature level with a number, or names a number for that purpose.
+fn compares_level_with_number(line: &str) -> bool {
+    let line = line.replace("repr::", "");
+    line.match_indices("Level(").any(|(at, found)| {
+        let Some((number, after)) = line[at + found.len()..].split_once(')') else {
+            return false;
+        };
+        let before = &line[..at];
+        let is_compared = [" < ", " <= ", " > ", " >= ", " == ", " != "]
+            .iter()
+            .any(|operator| before.ends_with(operator) || after.starts_with(operator));
+        number.parse::<u32>().is_ok() && (is_compared || before.ends_with(": Level = "))
+    })
+}
+
+/// A number does not tell the reader what older nodes lack.
+#[test]
+fn features_are_asked_for_by_name() {
+    assert!(compares_level_with_number("if level < repr::Level(2) {"));
+    assert!(compares_level_with_number("const SINCE: Level = Level(2);"));
+    let mut found = vec![];
+    for Crate { folder, .. } in crates() {
+        let folder = root().join(folder).join("src");
+        if !folder.is_dir() {
+            continue;
+        }
+        for file in sources(&folder) {
+            if file.ends_with("repr/src/level.rs") {
+                continue;
+            }
+            let text = std::fs::read_to_string(&file).expect("a source file");
+            let lines = text.lines().filter(|line| line.contains("Level("));
+            let lines = lines.filter(|line| compares_level_with_number(line));
+            found.extend(lines.map(|line| format!("{}: {line}", file.display())));
+        }
+    }
+    assert!(found.is_empty(), "use Level::has: {found:#?}");
+}
+
 /// `test = false` saves the build of a test program. Unit tests in such a crate would never run.
 #[test]
 fn crates_without_a_test_program_have_no_unit_tests() {

@@ -28,7 +28,7 @@ use connect::{AddressFilter, Connector, Failure, Tls, TlsMode};
 use host::Clock;
 use node::membership::keys::KeyManager;
 use repr::error::Result;
-use repr::{GlobalId, NodeId, SqlError, SqlState};
+use repr::{Feature, GlobalId, NodeId, SqlError, SqlState};
 use state::{NodeStatus, State};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -224,7 +224,7 @@ fn own_addresses(outside: UpstreamContext<'_>) -> Vec<(String, u16)> {
 
 /// The size of the tables that a source can copy together. Without parts, they go through the log.
 pub fn copy_bytes_max(catalog: &Catalog) -> u64 {
-    if catalog.level >= state::state::PARTS_LEVEL {
+    if catalog.level.has(Feature::Parts) {
         u64::MAX
     } else {
         state::state::STAGED_BYTES_MAX

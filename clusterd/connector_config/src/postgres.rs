@@ -10,7 +10,7 @@ use connect::postgres::{
     Column, FollowedPublication, Limits, Revision, SinkColumn, SinkTable, Source, Table, Upstream,
 };
 use repr::error::Result;
-use repr::{GlobalId, Level, SqlError};
+use repr::{Feature, GlobalId, Level, SqlError};
 use state::State;
 use std::collections::BTreeMap;
 
@@ -127,7 +127,7 @@ pub fn stored(table: &Table, level: Level) -> TableOrigin {
         columns: table.columns.iter().map(column).collect(),
     };
     match table.columns.iter().map(revision).collect() {
-        Some(revisions) if level >= Level(2) => {
+        Some(revisions) if level.has(Feature::PostgresColumnRevisions) => {
             TableOrigin::PostgresWithRevisions(upstream, revisions)
         }
         Some(_) | None => TableOrigin::Postgres(upstream),

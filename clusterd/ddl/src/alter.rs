@@ -31,7 +31,7 @@ use node::env::new_keys::index_everywhere;
 use planner::plans::{AlterLocking, AlterPlan, SequenceChanges};
 use references::ChangedReferences;
 use repr::error::Result;
-use repr::{Datum, Diff, GlobalId, Level, Row, RowArena, SqlError};
+use repr::{Datum, Diff, Feature, GlobalId, Level, Row, RowArena, SqlError};
 use rewrite::Rewrite;
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
@@ -465,7 +465,11 @@ fn table_op(
     if stays && (old == new || new.columns.iter().all(|column| !column.is_dropped())) {
         return Ok(CatalogOp::UpdateItem(Arc::clone(item)));
     }
-    check_level(catalog, "ALTER TABLE of this form")?;
+    check_level(
+        catalog,
+        Feature::AlterStatements,
+        "ALTER TABLE of this form",
+    )?;
     Ok(CatalogOp::ChangeTable {
         item: Arc::clone(item),
         added: columns.added.clone(),

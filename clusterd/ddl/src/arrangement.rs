@@ -17,11 +17,11 @@ use plan::Dataflow;
 use plan::lir::Node;
 use plan::mir::Id;
 use repr::error::Result;
-use repr::{GlobalId, Notice};
+use repr::{Feature, GlobalId, Notice};
 use session::adapter::Adapter;
 use state::State;
 use state::command::CatalogOp;
-use table_engine::table::{SPARSE_TREES_LEVEL, TableIndex};
+use table_engine::table::TableIndex;
 
 use crate::readers::{dataflow_of, update_ops};
 use crate::{PlanOptions, plan_again};
@@ -56,7 +56,7 @@ impl<'a> ArrangementPolicy<'a> {
         };
         let has_tree = TableIndex::of(catalog, item.id).is_some();
         let mut notice = None;
-        if !wants_arrangement && has_tree && catalog.level >= SPARSE_TREES_LEVEL {
+        if !wants_arrangement && has_tree && catalog.level.has(Feature::SparseTrees) {
             let mut rules = rules_without_demand(catalog, item.id, index);
             rules.push(Rule::of_index(item.id, Attribute::ArrangedOnDemand));
             Arc::make_mut(&mut catalog.rules).set(index.on, rules);

@@ -8,7 +8,7 @@ use crate::admin::nodes::find_node;
 use catalog::{Catalog, Cluster, DEFAULT_ROLE, Item, Subject};
 use planner::plans::{AlterClusterPlan, CreateClusterPlan};
 use repr::error::Result;
-use repr::{ClusterId, Level, NodeId, Notice, ReplicaId, SqlError, SqlState};
+use repr::{ClusterId, Feature, NodeId, Notice, ReplicaId, SqlError, SqlState};
 use session::Attempt;
 use session::adapter::Adapter;
 use session::messages::Messages;
@@ -51,7 +51,7 @@ pub(super) fn create_cluster(
     ops.extend(new.option_ops(&old, id));
     // Usually it is the first superuser's, and older nodes know nothing else.
     let owner = catalog.role_by_name(attempt.context.role());
-    let owner = owner.filter(|o| o.id != DEFAULT_ROLE && catalog.level >= Level(1));
+    let owner = owner.filter(|o| o.id != DEFAULT_ROLE && catalog.level.has(Feature::AccessControl));
     ops.extend(owner.map(|owner| CatalogOp::SetOwner {
         on: Subject::Cluster(id),
         owner: owner.id,

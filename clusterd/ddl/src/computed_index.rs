@@ -15,9 +15,8 @@ use plan::{ComputedIndex, ScalarExpr};
 use planner::mir::level::scalar_at_level;
 use planner::statement::ddl::rules::predicate_of;
 use planner::statement::plan_stored_expr;
-use repr::{GlobalId, SqlType};
+use repr::{Feature, GlobalId, SqlType};
 use state::command::CatalogOp;
-use table_engine::table::SPARSE_TREES_LEVEL;
 
 /// Each log entry that names the tree of an index repeats its expressions.
 const ENCODED_BYTES_MAX: usize = 64 << 10;
@@ -58,7 +57,7 @@ fn plan(catalog: &Catalog, id: GlobalId, index: &Index) -> Option<Vec<ComputedIn
     };
     let predicate = predicate_of(catalog.rules.of(index.on), id);
     let is_plain = predicate.is_none() && index.keys.iter().all(|key| key.column.is_some());
-    if is_plain || catalog.level < SPARSE_TREES_LEVEL {
+    if is_plain || !catalog.level.has(Feature::SparseTrees) {
         return None;
     }
     // A read of the past may meet NULL in a column that is NOT NULL by now.

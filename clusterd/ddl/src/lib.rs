@@ -58,7 +58,9 @@ use plan::{Dataflow, Mir};
 use planner::plans::{CreateItemPlan, DdlPlan, DropPlan};
 use planner::statement::{AlterSequencePlan, TypeStep, check_restart};
 use repr::error::Result;
-use repr::{ClusterId, ColumnType, DatabaseId, GlobalId, Level, Row, SchemaId, SqlError, SqlState};
+use repr::{
+    ClusterId, ColumnType, DatabaseId, Feature, GlobalId, Level, Row, SchemaId, SqlError, SqlState,
+};
 use retain::retain_created;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
@@ -381,7 +383,7 @@ fn catalog_ops(
                 CatalogOp::CreateSchema(public),
             ];
             // The first superuser is the default owner, and older nodes know no other.
-            if owner != DEFAULT_ROLE && catalog.level >= Level(1) {
+            if owner != DEFAULT_ROLE && catalog.level.has(Feature::AccessControl) {
                 let on = Subject::Database(id);
                 ops.push(CatalogOp::SetOwner { on, owner });
             }
@@ -421,7 +423,7 @@ fn catalog_ops(
             swapped,
             updates,
         } => {
-            check_level(catalog, "ALTER SCHEMA")?;
+            check_level(catalog, Feature::AlterStatements, "ALTER SCHEMA")?;
             let aside = swapped.as_ref().map(|_| Schema {
                 name: NAME_DURING_SWAP.to_owned(),
                 ..schema.clone()
@@ -437,12 +439,12 @@ fn catalog_ops(
                 .collect())
         }
         DdlPlan::AlterDatabase(database) => {
-            check_level(catalog, "ALTER DATABASE")?;
+            check_level(catalog, Feature::AlterStatements, "ALTER DATABASE")?;
             check_databases_unused(attempt.adapter, catalog, &[database.id])?;
             Ok(vec![CatalogOp::UpdateDatabase(database.clone())])
         }
         DdlPlan::Comment { on, text } => {
-            check_level(catalog, "COMMENT")?;
+            check_level(catalog, Feature::Comments, "COMMENT")?;
             Ok(vec![CatalogOp::Comment {
                 on: *on,
                 text: text.clone(),
@@ -464,7 +466,7 @@ fn catalog_ops(
             let mut ops = create_ops(attempt.context, &table);
             ops.extend(of_indexes);
             if !comments.is_empty() {
-                check_level(catalog, "LIKE ... INCLUDING COMMENTS")?;
+                check_level(catalog, Feature::Comments, "LIKE ... INCLUDING COMMENTS")?;
             }
             ops.extend(comments.iter().map(|(on, text)| CatalogOp::Comment {
                 on: *on,
@@ -781,8 +783,8 @@ fn drop_ops(catalog: &Catalog, drop: &DropPlan, attempt: &Attempt<'_>) -> Result
 }
 
 /// Refuses a statement that nodes of the previous release would not understand.
-fn check_level(catalog: &Catalog, statement: &str) -> Result<()> {
-    if catalog.level >= Level(1) {
+fn check_level(catalog: &Catalog, feature: Feature, statement: &str) -> Result<()> {
+    if catalog.level.has(feature) {
         return Ok(());
     }
     Err(SqlError::needs_upgrade(statement))
@@ -809,7 +811,7 @@ fn alter_sequence_ops(alter: &AlterSequencePlan) -> Vec<CatalogOp> {
 
 /// Records that the object must be planned again. ENV's leader does that: see `server::replan`.
 fn want_replan(catalog: &Catalog, id: GlobalId, kind: ObjectKind) -> Result<Vec<CatalogOp>> {
-    check_level(catalog, "REPLAN")?;
+    check_level(catalog, Feature::Replans, "REPLAN")?;
     let why = format!("{}{BY_STATEMENT}", alter_tag(kind));
     Ok(vec![CatalogOp::WantReplans {
         items: BTreeMap::from([(id, catalog.replans.reason_to_record(id, &why))]),

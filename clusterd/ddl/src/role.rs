@@ -11,7 +11,7 @@ use catalog::{Catalog, DEFAULT_ROLE, Item, Schema, Subject};
 use executor::transaction::catalog_ops::add_ops;
 use planner::statement::{LoginChange, RoleChange, RolePlan};
 use repr::error::Result;
-use repr::{Datum, Notice, RelationDesc, RoleId, Row, SqlState};
+use repr::{Datum, Feature, Notice, RelationDesc, RoleId, Row, SqlState};
 use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
@@ -29,7 +29,7 @@ pub(super) fn role_ops(
     plan: &RolePlan,
     catalog: &Catalog,
 ) -> Result<Vec<CatalogOp>> {
-    check_level(catalog, plan.tag)?;
+    check_level(catalog, Feature::AccessControl, plan.tag)?;
     attempt.messages.planner_notices(&plan.notices);
     let mut ops = vec![];
     if let Some(change) = &plan.change {
@@ -102,7 +102,7 @@ pub(super) fn create_access_token(
     point: &ReadPoint,
 ) -> Result<Output> {
     const STATEMENT: &str = "CREATE ACCESS TOKEN";
-    check_level(point.state.catalog(), STATEMENT)?;
+    check_level(point.state.catalog(), Feature::AccessControl, STATEMENT)?;
     // COMMIT may run the statements of a block again, which would draw another one.
     attempt.txn.check_alone(STATEMENT)?;
     let (text, hash) = login::token::generate(&*attempt.adapter.host.rng);

@@ -11,7 +11,7 @@ use planner::statement::definition::declared::index_form;
 use planner::statement::definition::unique::{duplicate_check, follows_from_query};
 use planner::statement::plan_stored_query;
 use repr::error::Result;
-use repr::{GlobalId, Level, SqlError, SqlState};
+use repr::{Feature, GlobalId, SqlError, SqlState};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::transaction::failure::Failure;
@@ -131,7 +131,7 @@ fn checked_indexes<'a>(
         .indexes_on(view.id)
         .map(|(item, index)| (item.id, &index.keys[..]));
     indexes.filter(|(id, keys)| {
-        catalog.level >= Level(2)
+        catalog.level.has(Feature::UniqueViewIndexes)
             && index_form(catalog.rules.of(view.id), *id).is_unique
             && !follows_from_query(view, keys)
     })

@@ -30,7 +30,7 @@ use planner::plans::Returning;
 use planner::query::OWN_TRANSACTION;
 use planner::statement::{RandomDefault, with_random_defaults};
 use repr::error::Result;
-use repr::{Datum, Diff, Row, SqlError, SqlState, SqlType, Timestamp};
+use repr::{Datum, Diff, Feature, Row, SqlError, SqlState, SqlType, Timestamp};
 use session::adapter::read_point::ReadPoint;
 
 use session::registry::CancelHandle;
@@ -104,7 +104,7 @@ pub async fn dml(
         attempt.txn.reads_mut().add(reads);
     }
     let changed = changes_of(attempt, dml, item, rows, params, point, None).await?;
-    if attempt.are_writes_protected() && catalog.level < node::env::locks::SINCE {
+    if attempt.are_writes_protected() && !catalog.level.has(Feature::LockManager) {
         Box::pin(lock_changed_rows(attempt, table.shard, &changed.updates)).await?;
     }
     let count = changed.count;

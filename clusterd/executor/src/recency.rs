@@ -11,7 +11,7 @@ use connector_config::runner::RunnerId;
 use futures::future::try_join_all;
 use planner::statement::rights::Needs;
 use repr::error::Result;
-use repr::{GlobalId, Level, SqlError, SqlState};
+use repr::{Feature, GlobalId, SqlError, SqlState};
 use session::Attempt;
 use session::adapter::Adapter;
 use state::State;
@@ -37,7 +37,7 @@ pub async fn wait_for_sources(
     if sources.is_empty() {
         return Ok(false);
     }
-    if catalog.level < Level(3) {
+    if !catalog.level.has(Feature::RealTimeRecency) {
         return Err(SqlError::needs_upgrade("real_time_recency"));
     }
     let (adapter, limit) = (

@@ -33,7 +33,7 @@ use mesh::Transport;
 use parking_lot::Mutex;
 use raft::{Committed, Election, RaftGroup, SnapshotWriter, StateMachine};
 use repr::error::Result;
-use repr::{Level, NodeId, SqlError, SqlState, Timestamp};
+use repr::{Feature, NodeId, SqlError, SqlState, Timestamp};
 use state::{Command, Outcome, State, Txn};
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
@@ -293,10 +293,15 @@ impl Env {
         env
     }
 
+    /// Whether the feature level that this node has applied includes the feature.
+    pub fn has_feature(&self, feature: Feature) -> bool {
+        self.storage.view().catalog().level.has(feature)
+    }
+
     /// Enables features that nodes of the first release do not understand, once there are none
     /// left.
     pub fn follow_level(&self) {
-        if self.storage.view().catalog().level >= Level(1) {
+        if self.has_feature(Feature::DiskChecks) {
             self.group.check_disks();
         }
     }
@@ -307,13 +312,15 @@ impl Env {
         let level = view.catalog().level;
         // When nothing is written, all nodes have applied the same index.
         let rests = self.told.swap(view.applied(), Ordering::Relaxed) == view.applied();
-        if rests && level >= Level(1) {
+        if rests && level.has(Feature::FrequentStateHashes) {
             return Some((view.applied(), view.hash()));
         }
         let marks = self.marks.lock();
         let mut marks = marks.iter().rev();
         // Nodes of the first release record only these.
-        let known = |mark: &&(u64, u64)| level >= Level(1) || mark.0.is_multiple_of(MARK_EVERY);
+        let known = |mark: &&(u64, u64)| {
+            level.has(Feature::FrequentStateHashes) || mark.0.is_multiple_of(MARK_EVERY)
+        };
         marks.find(known).copied()
     }
 

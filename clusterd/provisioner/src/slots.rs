@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use controller::placement::PATIENCE;
 use orchestrator::{Core, CoreChange, CoreStatus, Slot, SlotTarget};
-use repr::Level;
+use repr::Feature;
 use repr::NodeId;
 use state::state::COPIES;
 use state::{Command, NodeOp};
@@ -129,7 +129,7 @@ impl SlotView<'_> {
                 .then(|| Step::InviteSlot(self.name.clone())),
             // The token is revoked first, because only the slot tells which one it is.
             Some(token) => Some(match usable_hash(self.state, token) {
-                Some(hash) if self.state.catalog().level >= Level(3) => {
+                Some(hash) if self.state.catalog().level.has(Feature::TokenRevocation) => {
                     Step::Propose(Command::Node(NodeOp::RevokeToken { hash }))
                 }
                 Some(_) | None => Step::ChangeCore(CoreChange::SetToken {

@@ -6,7 +6,7 @@ use config::Config;
 use host::Host;
 use node::env::Env;
 use node::membership::keys::{KeyManager, KeysError};
-use repr::Level;
+use repr::Feature;
 use state::State;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +36,8 @@ pub(super) fn open(config: &Config, host: &Host) -> Result<Tls> {
 pub(super) async fn await_authority(env: &Env, keys: &KeyManager, host: &Host) {
     let until = host.clock.now() + AUTHORITY_WITHIN;
     let is_missing = |state: &State| {
-        state.catalog().level >= Level(1) && !matches!(keys.server_authority(state), Ok(Some(_)))
+        state.catalog().level.has(Feature::SealedKeys)
+            && !matches!(keys.server_authority(state), Ok(Some(_)))
     };
     while is_missing(&env.storage().view()) && host.clock.now() < until {
         host.clock.sleep(AUTHORITY_EVERY).await;

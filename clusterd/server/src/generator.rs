@@ -10,7 +10,7 @@ use catalog::{ItemKind, Origin, Source};
 use host::Instant;
 use node::named;
 use repr::error::{ErrorKind, Result};
-use repr::{Datum, Diff, GlobalId, Level, Row, ShardId, Timestamp};
+use repr::{Datum, Diff, Feature, GlobalId, Row, ShardId, Timestamp};
 use session::adapter::Adapter;
 use state::command::{Check, Token, Write};
 use state::{Outcome, State, Txn};
@@ -146,7 +146,7 @@ fn runs_here(adapter: &Adapter, state: &State, id: GlobalId) -> bool {
     let Some(cluster) = catalog.item(id).and_then(|item| item.connector_cluster()) else {
         return false;
     };
-    if catalog.level >= Level(1) {
+    if catalog.level.has(Feature::SourcesOnClusters) {
         adapter.clusters.order(cluster, id).is_some()
     } else {
         adapter.env.group().is_leader()

@@ -32,6 +32,7 @@ use node::replica::memory::NodeMemory;
 use parking_lot::Mutex;
 use raft::{Election, Wal};
 use removal::Removal;
+use repr::Feature;
 use session::adapter::read_point::ReadPoints;
 use session::adapter::{Adapter, lease};
 use socket::Socket;
@@ -312,7 +313,7 @@ impl Server {
 
         if let Some(password) = first_password {
             let set = Box::pin(passwords::set_first(Arc::clone(&adapter), password));
-            if env.storage().view().catalog().level >= repr::Level(1) {
+            if env.has_feature(Feature::AccessControl) {
                 set.await
             } else {
                 // The node has to serve until the others have started this release, too.

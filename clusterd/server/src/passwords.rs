@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use catalog::access::{RoleDetails, Verifier};
 use catalog::{Catalog, DEFAULT_ROLE, Role};
 use config::Config;
-use repr::Level;
+use repr::Feature;
 use session::adapter::Adapter;
 use session::login;
 use state::Outcome;
@@ -38,7 +38,7 @@ pub(super) async fn set_first(adapter: Arc<Adapter>, password: Verifier) {
         // Until all nodes run this release, there are no passwords.
         if let Some(role) = catalog
             .role(DEFAULT_ROLE)
-            .filter(|_| catalog.level >= Level(1))
+            .filter(|_| catalog.level.has(Feature::AccessControl))
         {
             let details = RoleDetails {
                 password: Some(password.clone()),

@@ -21,7 +21,7 @@ use node::named;
 use optimizer::optimize::mistake_of;
 use plan::Dataflow;
 use protocol::cluster::ClusterInfo;
-use repr::{ClusterId, GlobalId, Level, NodeId, ReplicaId, Timestamp};
+use repr::{ClusterId, Feature, GlobalId, Level, NodeId, ReplicaId, Timestamp};
 use session::adapter::Adapter;
 use state::command::{CatalogOp, Check, Token};
 use state::state::READ_WINDOW_US;
@@ -139,7 +139,7 @@ impl Leader {
     async fn step(&mut self) {
         let state = self.adapter.env.storage().view();
         // Older releases do not support these operations.
-        if state.catalog().level < Level(1) {
+        if !state.catalog().level.has(Feature::Replans) {
             return;
         }
         let ops = self.next_ops(&state).await;

@@ -7,7 +7,7 @@ use crate::adapter::Adapter;
 use catalog::external::{External, ExternalKind};
 use catalog::logins::{AccessToken, ClientOrigin, LoginRule};
 use catalog::{Catalog, Item, ItemKind, Subject};
-use repr::{GlobalId, Level, RoleId, SchemaId};
+use repr::{Feature, GlobalId, RoleId, SchemaId};
 use state::Outcome;
 use state::audit::AuditEvent;
 use state::command::CatalogOp;
@@ -27,7 +27,7 @@ pub(crate) type AuditAction = (&'static str, &'static str, String, String);
 pub fn audited(attempt: &Attempt<'_>, ops: &[CatalogOp]) -> Option<CatalogOp> {
     let point = attempt.txn.read_point()?;
     let catalog = point.state.catalog();
-    if catalog.level < Level(1) || !ops.iter().any(CatalogOp::changes_catalog) {
+    if !catalog.level.has(Feature::AuditEvents) || !ops.iter().any(CatalogOp::changes_catalog) {
         return None;
     }
     let names = Names { catalog, ops };
@@ -66,7 +66,7 @@ fn audit_event(attempt: &Attempt<'_>, (action, kind, object, details): AuditActi
 impl Adapter {
     /// Adds events to `mz_audit_events`, once all nodes know it.
     pub(crate) async fn note_events(&self, events: Vec<AuditEvent>) {
-        if events.is_empty() || self.env.storage().view().catalog().level < Level(1) {
+        if events.is_empty() || !self.env.has_feature(Feature::AuditEvents) {
             return;
         }
         match self

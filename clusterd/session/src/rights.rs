@@ -11,7 +11,7 @@ use catalog::{Catalog, DEFAULT_ROLE, Subject};
 use planner::statement::rights::AppliedPolicies;
 use planner::statement::rights::{Authorizer, Needs};
 use repr::error::Result;
-use repr::{GlobalId, Level, SqlError, SqlState};
+use repr::{Feature, GlobalId, SqlError, SqlState};
 use state::command::{CatalogOp, Check};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -226,7 +226,7 @@ pub fn rights_check(context: &Context, txn: &Transaction) -> Option<Check> {
     let catalog = point.state.catalog();
     let first = catalog.roles.get(&DEFAULT_ROLE);
     let is_first = first.is_some_and(|role| role.name == context.role());
-    let is_known = catalog.level >= Level(1);
+    let is_known = catalog.level.has(Feature::AccessControl);
     // Under `read committed`, the rights at the start of each statement count.
     (is_known && !is_first && !txn.depends_on_catalog() && !txn.is_read_committed()).then(|| {
         Check::RightsUnchanged {

@@ -16,7 +16,7 @@ use axum::response::{IntoResponse, Response};
 use frontend::pgwire::errors::count_error;
 use futures::{Stream, StreamExt, stream};
 use planner::plans::ResumeToken;
-use repr::Level;
+use repr::Feature;
 use repr::error::Result;
 use repr::{SqlError, SqlState};
 use serde::Deserialize;
@@ -185,7 +185,7 @@ fn event_stream(events: impl Stream<Item = String> + Send + 'static) -> Response
 /// Nodes of release 0.3.0 refuse an id with a fingerprint.
 fn for_all_nodes(mut event: Event, adapter: &Adapter) -> Event {
     if let Event::Progress(ResumeToken { fingerprint, .. }) = &mut event
-        && adapter.env.storage().view().catalog().level < Level(3)
+        && !adapter.env.has_feature(Feature::ResumeFingerprints)
     {
         *fingerprint = None;
     }

@@ -3,7 +3,7 @@
 //! An object without an entry has the privileges that it is made with: all for its owner, and some
 //! for everybody.
 
-use repr::{DatabaseId, Level, RoleId, SchemaId};
+use repr::{DatabaseId, Feature, RoleId, SchemaId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -556,7 +556,8 @@ impl Catalog {
     /// Whether the role exists and can own objects or belong to other roles. Predefined roles can
     /// from feature level 2 on.
     pub fn can_own(&self, role: RoleId) -> bool {
-        self.roles.contains_key(&role) || self.level >= Level(2) && self.role(role).is_some()
+        self.roles.contains_key(&role)
+            || self.level.has(Feature::PredefinedRoleOwners) && self.role(role).is_some()
     }
 }
 

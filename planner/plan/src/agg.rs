@@ -19,7 +19,7 @@ pub(crate) use spread::Float;
 pub use statistic::{Percentile, Statistic};
 
 use crate::scalar::ScalarExpr;
-use repr::{Level, SqlType};
+use repr::{Feature, Level, SqlType};
 use serde::{Deserialize, Serialize};
 
 /// One aggregate of a [`crate::mir::Mir::Reduce`].
@@ -133,10 +133,12 @@ impl AggregateFunc {
     /// The function that stands for this one where all nodes understand `level` and no more.
     pub fn at_level(self, level: Level) -> AggregateFunc {
         match self {
-            AggregateFunc::SumDecimal { scale } if level < Level(1) => {
+            AggregateFunc::SumDecimal { scale } if !level.has(Feature::LargeNumerics) => {
                 AggregateFunc::SumNumeric { scale }
             }
-            AggregateFunc::SpreadDecimal { measure, scale } if level < Level(1) => {
+            AggregateFunc::SpreadDecimal { measure, scale }
+                if !level.has(Feature::LargeNumerics) =>
+            {
                 AggregateFunc::Spread { measure, scale }
             }
             newest => newest,

@@ -40,10 +40,19 @@ impl Level {
     /// The highest level that this binary knows.
     pub const NEWEST: Level = Level(4);
 
+    /// The last level that added a function, an operator of plans, a type or a kind of value.
+    pub const NEWEST_EXPRESSIONS: Level = Level(3);
+
     /// Whether an environment at this level may use the feature.
     #[inline]
     pub const fn has(self, feature: Feature) -> bool {
         self.0 >= feature.level().0
+    }
+
+    /// Whether all nodes understand every plan and value, so that none needs a check or a rewrite.
+    #[inline]
+    pub const fn has_all_expressions(self) -> bool {
+        self.0 >= Level::NEWEST_EXPRESSIONS.0
     }
 
     /// The highest level that a node understands, by the version it announces. A release newer than

@@ -2,7 +2,7 @@
 
 use super::Signature;
 use crate::types::cast::{CastContext, cast_context};
-use repr::{Level, SqlType};
+use repr::{Feature, SqlType};
 
 /// An overload with its polymorphic types made concrete.
 #[derive(Clone, Debug)]
@@ -51,7 +51,11 @@ pub fn select<'a>(signatures: &'a [Signature], types: &[SqlType]) -> Choice<'a> 
 /// Overloads for the types of level 2 take no calls from others unless an argument has such a type:
 /// `get_bit('\x01', 0)` in a stored definition is about a `bytea`.
 fn prefer_older_types(candidates: &mut Vec<Candidate<'_>>, types: &[SqlType]) {
-    let are_older = |types: &[SqlType]| types.iter().all(|ty| ty.level() < Level(2));
+    let are_older = |types: &[SqlType]| {
+        types
+            .iter()
+            .all(|ty| ty.level() < Feature::BitTimetzCitext.level())
+    };
     if candidates.len() > 1 && are_older(types) {
         keep_most(candidates, |c| are_older(&c.args).into());
     }

@@ -5,14 +5,14 @@
 
 use crate::mir::visit_scalars_mut;
 use plan::{Func, Mir, ScalarExpr};
-use repr::{Level, NumericError, Row, SqlError, SqlState, SqlType};
+use repr::{Feature, Level, NumericError, Row, SqlError, SqlState, SqlType};
 
 /// Replaces the functions of the plan by those of the level.
 ///
 /// # Errors
 /// 0A000 if there is none for one of them.
 pub fn at_level(mir: &mut Mir, level: Level) -> Result<(), SqlError> {
-    if level >= Level::NEWEST {
+    if level.has_all_expressions() {
         return Ok(());
     }
     let mut done = Ok(());
@@ -29,7 +29,9 @@ pub fn at_level(mir: &mut Mir, level: Level) -> Result<(), SqlError> {
                     *rows = Err(NumericError::Overflow.into());
                 }
             }
-            Mir::FlatMap { func, .. } if level < Level(1) && !func.is_of_level_0() => {
+            Mir::FlatMap { func, .. }
+                if !level.has(Feature::MoreTableFunctions) && !func.is_of_level_0() =>
+            {
                 match func.at_level_0() {
                     Some(older) => *func = older,
                     None => {
@@ -38,7 +40,9 @@ pub fn at_level(mir: &mut Mir, level: Level) -> Result<(), SqlError> {
                     }
                 }
             }
-            Mir::Window { .. } if level < Level(1) => done = Err(not_yet("a window function")),
+            Mir::Window { .. } if !level.has(Feature::WindowFunctions) => {
+                done = Err(not_yet("a window function"))
+            }
             Mir::Get { .. }
             | Mir::Let { .. }
             | Mir::Project { .. }
@@ -73,6 +77,7 @@ pub(crate) fn check_definition(mir: &Mir, level: Level) -> Result<(), SqlError> 
         .filter_map(crate::builtin::by_id);
     match relations.find(|relation| relation.since > level) {
         Some(relation) => Err(not_yet(&format!("relation {} in a view", relation.name))),
+        None if level.has_all_expressions() => Ok(()),
         None => at_level(&mut mir.clone(), level),
     }
 }
@@ -106,7 +111,7 @@ const VERSIONS: &str = "SHOW NODES lists the version that each node runs.";
 /// # Errors
 /// As [`at_level`].
 pub fn scalar_at_level(scalar: &mut ScalarExpr, level: Level) -> Result<(), SqlError> {
-    if level < Level(2) && !scalar.copy_operands() {
+    if !level.has(Feature::SharedOperands) && !scalar.copy_operands() {
         let detail = "Until all nodes run this release, operands that are used twice are copied.";
         return Err(SqlError::too_complex().with_detail(detail));
     }
@@ -127,7 +132,9 @@ pub fn scalar_at_level(scalar: &mut ScalarExpr, level: Level) -> Result<(), SqlE
     types?;
     scalar.visit_mut_post(&mut |expr| match expr {
         // The first release casts arrays through their text.
-        ScalarExpr::Call { func, args, ty } if level < Level(1) && func.is("cast_elements") => {
+        ScalarExpr::Call { func, args, ty }
+            if !level.has(Feature::ArrayElementCasts) && func.is("cast_elements") =>
+        {
             let text = ScalarExpr::call(
                 Func::get("cast_to_text"),
                 vec![args.remove(0)],

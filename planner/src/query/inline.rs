@@ -31,7 +31,7 @@ use crate::types::coerce::Typed;
 use catalog::functions::{TypeRef, UserFunction};
 use overload::Call;
 use plan::mir::ColumnOrder;
-use repr::Level;
+use repr::Feature;
 use repr::{Datum, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use std::cell::Cell;
 use std::sync::Arc;
@@ -176,7 +176,7 @@ fn scalar(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, call: &Call) -> Result<Typed, S
 /// Refuses a call that becomes a subquery where that cannot be evaluated, or means something else.
 fn check_subquery(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, call: &Call) -> Result<(), SqlError> {
     let (name, clause) = (&call.function.name, ctx.clause);
-    if clause.starts_with("DEFAULT") && qcx.session.catalog.level < Level(3) {
+    if clause.starts_with("DEFAULT") && !qcx.session.catalog.level.has(Feature::QueriesInDefaults) {
         return Err(SqlError::needs_upgrade(
             "a default whose function runs a query",
         ));

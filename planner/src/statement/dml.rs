@@ -43,7 +43,7 @@ use catalog::{Item, ItemKind, Table, is_dropped};
 use plan::mir::ColumnOrder;
 use policies::TargetPolicies;
 use random_defaults::RandomDefault;
-use repr::{Datum, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
+use repr::{Datum, Feature, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use returning::{returning, with_returning};
 use session_relations::TARGET_ROWS;
 use std::borrow::Cow;
@@ -173,7 +173,8 @@ pub(super) fn target_of<'a>(
     verb: &str,
 ) -> Result<Target<'a>, SqlError> {
     // Sources that only add rows let others delete them.
-    let removes_rows = verb == "delete from" && session.catalog.level >= repr::Level(3);
+    let removes_rows =
+        verb == "delete from" && session.catalog.level.has(Feature::DeleteFromSources);
     match relation {
         Relation::Builtin(builtin) => {
             let message = format!("permission denied for table {}", builtin.name);

@@ -8,7 +8,7 @@ use crate::query::{QueryContext, needs};
 use crate::session::SessionView;
 use catalog::Catalog;
 use catalog::types::{TypeKind, UserType};
-use repr::{GlobalId, Level, SqlError, SqlState, SqlType};
+use repr::{Feature, GlobalId, SqlError, SqlState, SqlType};
 use std::sync::Arc;
 use syntax::ast::sql::{ArrayElemTypeDef, DataType};
 use syntax::error::unsupported_feature;
@@ -167,7 +167,7 @@ impl<'a> SessionView<'a> {
     fn builtin_type(&self, data_type: &DataType) -> Result<SqlType, SqlError> {
         let ty = resolve_type(data_type)?;
         // Types of level 1 are checked where they are stored or sent.
-        check_type(&ty, self.catalog.level.max(Level(1)))?;
+        check_type(&ty, self.catalog.level.max(Feature::UserTypes.level()))?;
         Ok(ty)
     }
 

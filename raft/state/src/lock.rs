@@ -3,11 +3,8 @@
 
 pub use catalog::lock_mode::LockMode;
 use catalog::lock_mode::RowLockMode;
-use repr::{DatabaseId, GlobalId, Level, Row, ShardId, Timestamp};
+use repr::{DatabaseId, GlobalId, Row, ShardId, Timestamp};
 use serde::{Deserialize, Serialize};
-
-/// The feature level from which all waits are in the lock manager, and DDL takes table locks.
-pub const TABLE_LOCKS_LEVEL: Level = Level(3);
 
 /// The key space in the lock on all rows of a table.
 pub const ALL_ROWS: u32 = u32::MAX - 2;

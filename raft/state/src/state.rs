@@ -52,7 +52,6 @@ use key_uses::KeyUses;
 pub use locks::{LOCKS_MAX, LockEntry, Locks};
 pub use manifest::{COPIES, ListedPart};
 pub use members::{FIRST_NODE, Members, NODES_MAX, PoolService, SYSTEM_NODE, TOKENS_MAX};
-pub use part_ops::PARTS_LEVEL;
 pub use part_placement::{BalanceInputs, PartPlacement};
 pub use sequences::{ReservedNumbers, SequenceValue};
 use sessions::Sessions;
@@ -61,7 +60,7 @@ use stage::Stages;
 
 /// How long history stays readable without a hold. This is longer than a failover and a retry take.
 pub const READ_WINDOW_US: u64 = 5_000_000;
-/// Below [`PARTS_LEVEL`], the maximum size of all rows, with `ROW_OVERHEAD_BYTES` added for each.
+/// Without parts, the maximum size of all rows, with `ROW_OVERHEAD_BYTES` added for each.
 pub const STORED_BYTES_MAX: u64 = 4 << 30;
 
 /// Maximum number of bytes that one transaction may stage.

@@ -21,7 +21,7 @@ use repr::{Diff, Row, RowPacker, RowRef, SqlError, SqlState, Timestamp};
 
 pub(crate) use build::ForestWriter;
 pub use build::{DerivedRuns, conform};
-pub use definition::{SPARSE_TREES_LEVEL, TableIndex};
+pub use definition::TableIndex;
 pub use index::IndexReader;
 pub use load::LoadWriter;
 pub use rows::{Pieces, RowCursor};

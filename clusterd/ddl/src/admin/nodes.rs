@@ -10,7 +10,7 @@ use catalog::Cluster;
 use planner::plans::AdminPlan;
 use removal_waiter::NodeRemovalWaiter;
 use repr::error::Result;
-use repr::{Datum, NodeId, Notice, Row, SqlError, SqlState};
+use repr::{Datum, Feature, NodeId, Notice, Row, SqlError, SqlState};
 use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
@@ -20,7 +20,6 @@ use session::registry::CancelHandle;
 use session::statement::output::{Output, RowSet};
 use state::command::NodeOp;
 use state::keys::KeyOp;
-use state::state::PARTS_LEVEL;
 use state::{Command, Node, NodeStatus, Outcome, State};
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,7 +77,7 @@ pub(crate) async fn change_node(
         NodeStatus::Draining => note_what_stays(attempt, &point.state, id),
         NodeStatus::Active => {}
     }
-    let may_have_parts = attempt.adapter.env.storage().view().catalog().level >= PARTS_LEVEL;
+    let may_have_parts = attempt.adapter.env.has_feature(Feature::Parts);
     let op = if status == NodeStatus::Removed && may_have_parts {
         NodeOp::RemoveIfCopied { node: id }
     } else {

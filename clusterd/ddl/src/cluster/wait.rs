@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use executor::transaction::snapshot::statement_read_point;
 use planner::plans::AlterClusterPlan;
-use repr::Level;
+use repr::Feature;
 use repr::error::Result;
 use repr::{ClusterId, Notice, SqlError, SqlState};
 use session::adapter::Adapter;
@@ -170,7 +170,8 @@ async fn roll_back(
         }
         let mut ops = change_ops(attempt.adapter, catalog, known, old);
         ops.extend(
-            (was_sized_by_nodes && catalog.level >= Level(3)).then_some(CatalogOp::SizeByNodes(id)),
+            (was_sized_by_nodes && catalog.level.has(Feature::SizeByNodes))
+                .then_some(CatalogOp::SizeByNodes(id)),
         );
         if commit(attempt, ops).await? {
             return Ok(None);

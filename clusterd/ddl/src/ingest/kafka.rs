@@ -10,7 +10,7 @@ use connector_config::{Options, UpstreamContext, to_sql_error};
 use formats::{Encoder, Registered};
 use planner::statement::{IngestPlan, NewTable, WantedTables};
 use repr::error::Result;
-use repr::{GlobalId, Level, Notice, SqlError, SqlState};
+use repr::{Feature, GlobalId, Notice, SqlError, SqlState};
 use syntax::ast::FormatClause;
 
 pub(super) async fn add_tables(
@@ -99,14 +99,17 @@ async fn format(
             let schema = latest(*registry).await?;
             let format = formats::protobuf_format(&schema, message.as_deref());
             // An older node that takes over would compile the schema again.
-            if format.is_ok() && level < Level(2) && !formats::is_protobuf_of_level_1(&schema) {
+            if format.is_ok()
+                && !level.has(Feature::GoogleProtobufTypes)
+                && !formats::is_protobuf_of_level_1(&schema)
+            {
                 return Err(SqlError::needs_upgrade("this Protobuf schema"));
             }
             format
         }
     };
     let format = format.map_err(|error| unfit(&error))?;
-    Ok(if level >= Level(2) {
+    Ok(if level.has(Feature::DebeziumTypes) {
         formats::typed(format)
     } else {
         format

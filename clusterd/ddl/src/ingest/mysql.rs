@@ -8,7 +8,7 @@ use host::Clock;
 use mysql::{Found, FoundTable, Source, Table, check_copy, inspect};
 use planner::statement::NewTable;
 use repr::error::Result;
-use repr::{GlobalId, Level, SqlError, SqlState, SqlType};
+use repr::{Feature, GlobalId, Level, SqlError, SqlState, SqlType};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -58,7 +58,7 @@ pub(super) async fn add_tables(
 
 /// An older node that takes over would fail a table with cascading keys.
 fn check_level(table: &FoundTable, level: Level) -> Result<()> {
-    if table.has_cascades && level < Level(2) {
+    if table.has_cascades && !level.has(Feature::MysqlCascades) {
         Err(SqlError::needs_upgrade(
             "a table with cascading foreign keys",
         ))

@@ -19,7 +19,7 @@ use plan::mfp::MfpScratch;
 use planner::plans::CheckedRows;
 use planner::statement::{PAIRS, SequenceCalls};
 use repr::error::Result;
-use repr::{Datum, Diff, GlobalId, Level, Row, ShardId, SqlError, SqlState, Timestamp};
+use repr::{Datum, Diff, Feature, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::registry::CancelHandle;
@@ -150,7 +150,12 @@ fn remember_keys(
     point: &ReadPoint,
 ) {
     // DO NOTHING does not depend on the other columns of a row that it finds.
-    let ignores_rows = conflict.update.is_none() && point.state.catalog().level >= Level(2);
+    let ignores_rows = conflict.update.is_none()
+        && point
+            .state
+            .catalog()
+            .level
+            .has(Feature::ConditionReadChecks);
     let committed = txn.committed_shard(point, shard).filter(|_| ignores_rows);
     let keys = rows.iter().flat_map(|row| &row.keys);
 

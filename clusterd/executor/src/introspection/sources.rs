@@ -5,7 +5,7 @@ use catalog::grants::Privileges;
 use catalog::{Item, Subject};
 use connector_config::runner::RunnerId;
 use planner::statement::rights::Authorizer;
-use repr::{Datum, GlobalId, Level, NodeId, PgTimestamp};
+use repr::{Datum, Feature, GlobalId, NodeId, PgTimestamp};
 use session::adapter::Adapter;
 use session::context::Context;
 use state::State;
@@ -204,7 +204,7 @@ fn plain_status(
     let Some(cluster) = item.connector_cluster() else {
         return ("running", None, None);
     };
-    if state.catalog().level < Level(1) {
+    if !state.catalog().level.has(Feature::SourcesOnClusters) {
         return ("running", None, adapter.env.leader());
     }
     match adapter.clusters.ordered_node(cluster, item.id) {

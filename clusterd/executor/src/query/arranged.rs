@@ -21,15 +21,12 @@ use plan::{Mfp, Mir};
 use protocol::monitoring::Wait;
 use repr::error::Result;
 use repr::format::FormatCtx;
-use repr::{GlobalId, Level, Row, SqlError, Timestamp};
+use repr::{Feature, GlobalId, Row, SqlError, Timestamp};
 use session::Attempt;
 use session::activity::Activity;
 use session::adapter::Adapter;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-
-/// From this feature level on, a peek can carry a query. Below it, only a block.
-pub(super) const PEEK_QUERIES_LEVEL: Level = Level(3);
 
 pub(super) enum Location {
     Local(Snapshot),
@@ -285,7 +282,7 @@ fn remote_request(
         planner::mir::visit_scalars_mut(node, &mut |e| e.bind_settings(settings));
     });
     let request = |mfp| peek_request(context, catalog, arrangement.export, ts, Arc::new(mfp));
-    let request = if catalog.level >= PEEK_QUERIES_LEVEL {
+    let request = if catalog.level.has(Feature::PeekQueries) {
         PeekRequest {
             query: Some(Arc::new(plan)),
             ..request(Mfp::identity(0))

@@ -20,7 +20,7 @@ use optimizer::optimize::SelectExec;
 use plan::Finishing;
 use planner::statement::{LockWait, LockedKey, LockedRows, LockedTable};
 use reads::LockingQuery;
-use repr::{Datum, Row, RowArena, ShardId, SqlError, SqlState, SqlType, Timestamp};
+use repr::{Datum, Feature, Row, RowArena, ShardId, SqlError, SqlState, SqlType, Timestamp};
 use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
@@ -299,7 +299,7 @@ async fn lock_free_rows(
         wanted
     };
     free.truncate(most);
-    if locks::level(attempt.adapter) >= node::env::locks::SINCE {
+    if locks::level(attempt.adapter).has(Feature::LockManager) {
         free = without_writers(attempt, &choices, &free, wanted, point).await?;
         if free.len() < enough {
             return Err(Failure::Locking(LockRetry::Missed));

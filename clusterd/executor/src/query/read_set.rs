@@ -4,7 +4,7 @@ use super::index_reads::IndexReads;
 use super::is_definition;
 use crate::prepare::compile::ViewDefinitions;
 use optimizer::optimize::{BoundPath, CatalogOracle, SelectExec};
-use repr::{Level, ShardId};
+use repr::{Feature, ShardId};
 use session::adapter::read_point::ReadPoint;
 use session::statement::params::Params;
 use session::transaction::Transaction;
@@ -50,10 +50,11 @@ fn remember_footprint(
     let catalog = txn.view(point).0.catalog();
     // Without constraints, so that no table is left out because of one.
     let definitions = ViewDefinitions::maintained(true);
-    let rows = (catalog.level >= Level(2) && !exec.shards.is_empty()).then(|| {
-        exec.footprint
-            .bind(&CatalogOracle::new(catalog, &definitions), params)
-    });
+    let rows =
+        (catalog.level.has(Feature::ConditionReadChecks) && !exec.shards.is_empty()).then(|| {
+            exec.footprint
+                .bind(&CatalogOracle::new(catalog, &definitions), params)
+        });
     let Some(rows) = rows.flatten() else {
         return txn.read_tables(exec.shards.iter().copied());
     };
@@ -116,7 +117,7 @@ pub(super) fn watch_indexes(
     let whole = whole.filter(|shard| !arranged.contains(shard));
     let new = whole
         .filter(|shard| !before.contains(shard) && txn.committed_shard(point, *shard).is_some());
-    IndexReads::of(new).filter(|_| catalog.level >= Level(2))
+    IndexReads::of(new).filter(|_| catalog.level.has(Feature::ConditionReadChecks))
 }
 
 /// Replaces the reads of whole tables by what the query has visited.

@@ -2,7 +2,7 @@
 //! storage, and the arrangements of views.
 
 use super::Budget;
-use super::arranged::{ArrangedInputs, Location, PEEK_QUERIES_LEVEL};
+use super::arranged::{ArrangedInputs, Location};
 use super::index_reads::IndexReads;
 use super::indexes::{IndexSource, RelationIndexes};
 use super::paths::{ReadMethod, ReadPath};
@@ -17,7 +17,7 @@ use node::lead::SnapshotRelation;
 use optimizer::optimize::QueryInputs;
 use plan::eval::Collections;
 use repr::error::Result;
-use repr::{Diff, GlobalId, Row, RowRef, ShardId, SqlError, SqlState};
+use repr::{Diff, Feature, GlobalId, Row, RowRef, ShardId, SqlError, SqlState};
 use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::system_relations;
@@ -367,7 +367,7 @@ impl Relations for GatewayRelations<'_> {
     }
 
     fn can_fetch_groups(&self) -> bool {
-        self.catalog.level >= PEEK_QUERIES_LEVEL
+        self.catalog.level.has(Feature::PeekQueries)
     }
 
     fn has_pending_fetch(&self) -> bool {

@@ -12,7 +12,7 @@ use crate::transaction::locks::{self, check_definitions, lock_or_retry, lock_rel
 use catalog::Item;
 use catalog::item::keys_of;
 use catalog::lock_mode::RowLockMode;
-use repr::{Diff, GlobalId, Level, Row, ShardId};
+use repr::{Diff, Feature, GlobalId, Level, Row, ShardId};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::transaction::Transaction;
@@ -20,7 +20,7 @@ use session::transaction::claims::{Claim, ClaimTarget, Writer};
 use session::transaction::failure::{Failure, LockRetry, WaitManner, WantedLocks};
 use session::transaction::reads::Read;
 use state::command::CatalogOp;
-use state::lock::{Lock, LockMode, LockObject, TABLE_LOCKS_LEVEL};
+use state::lock::{Lock, LockMode, LockObject};
 use table_engine::shard::Shard;
 
 /// A transaction that would have more locks on rows locks their table instead.
@@ -136,7 +136,7 @@ pub async fn lock_before_writing(
     let locks: Vec<Lock> = all
         .filter_map(|(id, mode)| relation_lock(point, id, mode))
         .collect();
-    if !locks.is_empty() && catalog.level >= TABLE_LOCKS_LEVEL {
+    if !locks.is_empty() && catalog.level.has(Feature::TableLocks) {
         Box::pin(lock_relations(attempt, point, locks)).await?;
     }
     Ok(())
@@ -221,7 +221,7 @@ pub(crate) async fn lock_table(
 pub(super) fn commit_locks(attempt: &mut Attempt<'_>) -> WantedLocks {
     let (level, txn) = (locks::level(attempt.adapter), &mut *attempt.txn);
     let mut claims = txn.take_claims();
-    if level < TABLE_LOCKS_LEVEL && txn.catalog_ops().iter().any(CatalogOp::changes_catalog) {
+    if !level.has(Feature::TableLocks) && txn.catalog_ops().iter().any(CatalogOp::changes_catalog) {
         // DDL waits for no writer. The writers that it affects fail the checks of their commits.
         claims.clear();
     }
@@ -245,12 +245,12 @@ pub(super) fn commit_locks(attempt: &mut Attempt<'_>) -> WantedLocks {
     let sequences = txn
         .sequences()
         .written()
-        .filter(|_| level >= TABLE_LOCKS_LEVEL);
+        .filter(|_| level.has(Feature::TableLocks));
     wanted.locks.extend(sequences.map(|id| Lock {
         object: LockObject::Sequence { id },
         mode: LockMode::RowExclusive,
     }));
-    if level >= TABLE_LOCKS_LEVEL {
+    if level.has(Feature::TableLocks) {
         let taken = locked_by_others(attempt)
             .into_iter()
             .map(|(object, mode)| match object {
@@ -297,7 +297,8 @@ pub(super) fn locked_by_others(attempt: &Attempt<'_>) -> Vec<(LockObject, RowLoc
 
 fn locks_of(claims: &[Claim], writer: Writer, level: Level) -> WantedLocks {
     let of_claim = |claim: &Claim| {
-        let legacy = (level < TABLE_LOCKS_LEVEL).then(|| legacy_locks::of_reference(claim, writer));
+        let legacy =
+            (!level.has(Feature::TableLocks)).then(|| legacy_locks::of_reference(claim, writer));
         legacy.flatten().unwrap_or_else(|| claim.locks(writer))
     };
     WantedLocks {

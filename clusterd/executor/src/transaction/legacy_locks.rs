@@ -8,9 +8,8 @@ use crate::transaction::claims::locked_by_others;
 use crate::transaction::durable_locks::{LockReply, refused, request_locks, wait_in_log};
 use crate::transaction::locks::step_aside;
 use catalog::lock_mode::RowLockMode;
-use node::env::locks::SINCE;
 use repr::error::Result;
-use repr::{Diff, Level, Row, ShardId};
+use repr::{Diff, Feature, Level, Row, ShardId};
 use session::Attempt;
 use session::adapter::fair::ContentionKey;
 use session::transaction::claims::{Claim, ClaimTarget, Writer};
@@ -38,7 +37,7 @@ pub(super) fn at_level(locks: Vec<Lock>, level: Level) -> Vec<Lock> {
     let mut modes = BTreeMap::new();
     for Lock { object, mode } in locks
         .into_iter()
-        .filter(|lock| level >= SINCE && !needless.contains(lock))
+        .filter(|lock| level.has(Feature::LockManager) && !needless.contains(lock))
         .filter_map(nearest)
     {
         let known = modes.entry(object).or_insert(mode);

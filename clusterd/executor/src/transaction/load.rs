@@ -13,14 +13,13 @@ use catalog::Item;
 use host::block_in_place;
 use protocol::monitoring::LoadPhase;
 use repr::error::Result;
-use repr::{Diff, Row, ShardId};
+use repr::{Diff, Feature, Row, ShardId};
 use session::adapter::lease::ReadLease;
 use session::adapter::read_point::ReadPoint;
 
 use session::transaction::ROW_BYTES;
 use state::Txn;
 use state::command::{Check, Holders, Load, Write};
-use state::state::PARTS_LEVEL;
 use table_engine::table::LoadWriter;
 
 use super::catalog_ops::show_own_ops;
@@ -36,7 +35,10 @@ pub const CHUNK_BYTES: usize = 512 << 10;
 pub fn threshold(attempt: &Attempt<'_>, point: &ReadPoint, shard: ShardId) -> Option<usize> {
     let state = attempt.txn.view(point).0;
     let has_parts = state.shard(shard).is_some_and(|shard| shard.has_parts());
-    (state.catalog().level >= PARTS_LEVEL)
+    state
+        .catalog()
+        .level
+        .has(Feature::Parts)
         .then(|| attempt.adapter.env.files().config().load_bytes(has_parts))
 }
 
@@ -141,7 +143,7 @@ pub fn spill_writes(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<()> 
     if txn.is_single()
         || txn.write_bytes() <= txn.saved_write_bytes() + bytes_max
         || attempt.are_writes_protected()
-        || point.state.catalog().level < PARTS_LEVEL
+        || !point.state.catalog().level.has(Feature::Parts)
     {
         return Ok(());
     }

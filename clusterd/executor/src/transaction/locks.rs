@@ -12,14 +12,14 @@ use crate::transaction::legacy_locks;
 use node::env::locks as manager;
 use protocol::locks::{AcquireRequest, Acquisition, LockAnswer, LockCommand};
 use repr::error::Result;
-use repr::{Level, ShardId, SqlError, SqlState};
+use repr::{Feature, Level, ShardId, SqlError, SqlState};
 use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
 use session::transaction::failure::{Failure, LockRetry, WaitManner, WantedLocks};
 use state::State;
-use state::lock::{Lock, LockMode, LockObject, NotLocked, TABLE_LOCKS_LEVEL};
+use state::lock::{Lock, LockMode, LockObject, NotLocked};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,13 +35,13 @@ pub(crate) fn level(adapter: &Adapter) -> Level {
 
 /// Whether DDL takes table locks, and all waits are in the lock manager.
 pub fn has_table_locks(adapter: &Adapter) -> bool {
-    level(adapter) >= TABLE_LOCKS_LEVEL
+    level(adapter).has(Feature::TableLocks)
 }
 
 /// The locks as they are requested: each once, relations first and gates last. All statements use
 /// this order, so that two of them do not deadlock.
 pub(crate) fn in_order(mut locks: Vec<Lock>, level: Level) -> Vec<Lock> {
-    if level < TABLE_LOCKS_LEVEL {
+    if !level.has(Feature::TableLocks) {
         locks = legacy_locks::at_level(locks, level);
     }
     locks.sort_unstable_by_key(|lock| (!lock.object.is_relation(), *lock));
@@ -277,7 +277,7 @@ async fn request(
     wanted: Acquisition,
     has_timeout: bool,
 ) -> Result<Option<LockAnswer>> {
-    if level(attempt.adapter) < manager::SINCE {
+    if !level(attempt.adapter).has(Feature::LockManager) {
         return Ok(None);
     }
     let timeout = lock_timeout(attempt.adapter, attempt.context);

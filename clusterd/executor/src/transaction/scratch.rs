@@ -5,7 +5,7 @@ use crate::transaction::{rejection, unapplied};
 use catalog::Item;
 use node::env::commit::{TRANSACTION_BYTES_MAX, transaction_too_large};
 use repr::error::Result;
-use repr::{Diff, Level, NumericError, Row, ShardId, SqlError};
+use repr::{Diff, NumericError, Row, ShardId, SqlError};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
@@ -207,7 +207,7 @@ pub fn empty_txn(context: &Context) -> Txn {
 pub fn check_level<'a>(point: &ReadPoint, rows: impl IntoIterator<Item = &'a Row>) -> Result<()> {
     let level = point.state.catalog().level;
     let newer = |row: &Row| row.iter().any(|datum| datum.level() > level);
-    if level < Level::NEWEST && rows.into_iter().any(newer) {
+    if !level.has_all_expressions() && rows.into_iter().any(newer) {
         Err(SqlError::from(NumericError::Overflow))
     } else {
         Ok(())

@@ -6,7 +6,7 @@ use crate::transaction::delete_positions::take_deletions;
 use crate::transaction::rejection;
 use crate::transaction::scratch::empty_txn;
 use repr::error::Result;
-use repr::{Diff, Level, Row, ShardId, SqlError, SqlState};
+use repr::{Diff, Feature, Row, ShardId, SqlError, SqlState};
 use session::Attempt;
 use session::adapter::Adapter;
 use session::transaction::ROW_BYTES;
@@ -69,7 +69,7 @@ pub(super) async fn unstage(attempt: &mut Attempt<'_>) {
 }
 
 fn knows_places(adapter: &Adapter) -> bool {
-    adapter.env.storage().view().catalog().level >= Level(1)
+    adapter.env.has_feature(Feature::DeletionsByPosition)
 }
 
 /// Stages deletions by position and returns the other writes.

@@ -14,7 +14,7 @@ use host::block_in_place;
 use planner::Plan;
 use planner::plans::WritePlan;
 use repr::error::Result;
-use repr::{Diff, Row, ShardId};
+use repr::{Diff, Feature, Row, ShardId};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::compiled::{Compiled, DmlKind};
@@ -48,7 +48,7 @@ pub(super) fn surely_fit(
     write_bytes: usize,
 ) -> bool {
     let at_most = write_bytes as u64 * ROW_OVERHEAD_BYTES.div_ceil(ROW_BYTES as u64);
-    (point.state.catalog().level >= state::state::PARTS_LEVEL
+    (point.state.catalog().level.has(Feature::Parts)
         || txn.view(point).0.stored_bytes() + at_most <= STORED_BYTES_MAX)
         && updates.iter().all(|(_, diff)| *diff == 1)
 }

@@ -36,11 +36,11 @@ use protocol::locks::{
     AcquireRequest, DelegatedLock, GATEWAY_SESSION, LockAnswer, LockCommand, LockReport,
 };
 use protocol::{Kind, Lane};
-use repr::Level;
 use repr::NodeId;
+use repr::{Feature, Level};
 use state::NodeStatus;
 use state::command::{CatalogOp, Check, Token};
-use state::lock::{Lock, LockObject, TABLE_LOCKS_LEVEL, Unlock};
+use state::lock::{Lock, LockObject, Unlock};
 use state::{Outcome, Txn};
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
@@ -49,8 +49,6 @@ use std::time::Duration;
 use stream::LeaderLink;
 use tokio::sync::{Notify, oneshot};
 
-/// The feature level from which ENV's leader has a lock manager.
-pub const SINCE: Level = Level(2);
 /// How often the manager ends expired locks, and a gateway replaces a broken stream.
 const TICK: Duration = Duration::from_millis(250);
 const REPORT_WITHIN: Duration = Duration::from_secs(2);
@@ -197,7 +195,7 @@ pub fn acquire_delegated(
         mode: lock.mode,
     };
     let link = env.locks.link.lock();
-    let is_granted = state.catalog().level >= TABLE_LOCKS_LEVEL
+    let is_granted = state.catalog().level.has(Feature::TableLocks)
         && locks.iter().all(Lock::is_delegable)
         && link.as_ref().is_some_and(|link| {
             link.reaches(leader, env.term()) && link.grant(locks, state.applied(), holder)
@@ -229,7 +227,7 @@ pub fn report(env: &Env, with_delegated: bool) -> BoxFuture<'_, LockReport> {
         let nodes: Vec<NodeId> = {
             let state = env.storage.view();
             let nodes = state.members().core_nodes().filter(|node| {
-                state.catalog().level >= SINCE
+                state.catalog().level.has(Feature::LockManager)
                     && (Some(node.id) == env.leader()
                         || with_delegated && node.status != NodeStatus::Removed)
             });
@@ -279,7 +277,7 @@ fn new_manager(env: &Env, term: u64) -> LockManager {
     // The last leader has probably stopped, and older releases do not restore locks. A node that is
     // held at a lower level says so after its release.
     let restores = |version: &str| {
-        Level::of_version(version.split('+').next().unwrap_or(version)) >= TABLE_LOCKS_LEVEL
+        Level::of_version(version.split('+').next().unwrap_or(version)).has(Feature::TableLocks)
     };
     let gateways = state.members().core_nodes().filter(|node| {
         last_leader.is_some_and(|last| last != node.id)
@@ -288,7 +286,7 @@ fn new_manager(env: &Env, term: u64) -> LockManager {
     });
     let awaited: BTreeSet<NodeId> = gateways
         .map(|node| node.id)
-        .filter(|_| state.catalog().level >= SINCE)
+        .filter(|_| state.catalog().level.has(Feature::LockManager))
         .collect();
     let waits_for_log = Arc::clone(&env.locks.waits_for_log);
     let mut manager = LockManager::new(
@@ -312,7 +310,7 @@ fn keep_link(env: &Arc<Env>) {
     let state = env.storage.view();
     if let Some(leader) = env.leader().filter(|leader| *leader != env.node())
         && let Some(&gateway) = env.locks.gateway.get()
-        && state.catalog().level >= SINCE
+        && state.catalog().level.has(Feature::LockManager)
         && !state.members().is_pool_node(env.node())
     {
         with_link(env, gateway, leader, |_| {});

@@ -11,9 +11,9 @@ use host::BoxFuture;
 use mesh::{Message, Refusal, Request};
 use protocol::cluster::{CALL_BYTES_MAX, decode, encode};
 use protocol::{Kind, Lane};
+use repr::Feature;
 use state::NewKeys;
 use state::NodeStatus;
-use state::lock::TABLE_LOCKS_LEVEL;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ const INDEXED_WITHIN: Duration = Duration::from_secs(10);
 pub fn index_everywhere<'a>(env: &'a Env, keys: &'a NewKeys) -> BoxFuture<'a, ()> {
     Box::pin(async move {
         let state = env.storage.view();
-        if state.catalog().level < TABLE_LOCKS_LEVEL || !keys.are_slow_to_index(&state) {
+        if !state.catalog().level.has(Feature::TableLocks) || !keys.are_slow_to_index(&state) {
             return;
         }
         let message = || Message::new(Lane::Control, Kind::NEW_KEYS, encode(keys));

@@ -22,7 +22,7 @@ use protocol::operators::{
 };
 use protocol::{Kind, Lane};
 use repr::error::Result;
-use repr::{ClusterId, GlobalId, Level, NodeId, ReplicaId};
+use repr::{ClusterId, Feature, GlobalId, NodeId, ReplicaId};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -240,7 +240,7 @@ impl LocalCluster {
     }
 
     fn may_ask_others(&self) -> bool {
-        self.shared.env.storage().view().catalog().level >= Level(2)
+        self.shared.env.has_feature(Feature::RemoteMonitoring)
     }
 }
 

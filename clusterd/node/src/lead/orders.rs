@@ -11,7 +11,7 @@ use mesh::{Message, Refusal};
 use protocol::cluster::{self, CALL_BYTES_MAX};
 use protocol::runners::{Order, Orders, OrdersAnswer, OrdersCall};
 use protocol::{Epoch, Kind, Lane};
-use repr::{ClusterId, GlobalId, Level, NodeId};
+use repr::{ClusterId, Feature, GlobalId, NodeId};
 use state::{NodeStatus, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -169,7 +169,7 @@ fn connectors_of(state: &State, cluster: ClusterId) -> BTreeSet<GlobalId> {
     let all = catalog
         .items
         .sources()
-        .filter(|_| catalog.level >= Level(1));
+        .filter(|_| catalog.level.has(Feature::SourcesOnClusters));
     let here = all.filter(|item| item.connector_cluster() == Some(cluster));
     here.map(|item| item.id).collect()
 }

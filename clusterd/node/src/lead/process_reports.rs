@@ -8,7 +8,7 @@ use futures::future::join_all;
 use host::BoxFuture;
 use protocol::Kind;
 use protocol::cluster::{BuildProgress, NodeProcesses, ProcessStatus};
-use repr::{ClusterId, Level, NodeId, ReplicaId, SqlError, SqlState};
+use repr::{ClusterId, Feature, NodeId, ReplicaId, SqlError, SqlState};
 use state::{ProcessNodes, State};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -163,7 +163,9 @@ impl Shared {
         for (cluster, replica) in &replicas {
             others.extend(state.members().replica_nodes(*cluster, *replica));
         }
-        others.retain(|node| *node != self.node && state.catalog().level >= Level(2));
+        others.retain(|node| {
+            *node != self.node && state.catalog().level.has(Feature::ReplicaProcesses)
+        });
         let ask = |node| async move { (node, self.request(node, Kind::PROCESSES, vec![]).await) };
         let mut answers = Answers::from_iter(join_all(others.into_iter().map(ask)).await);
         answers.insert(self.node, Some(here));

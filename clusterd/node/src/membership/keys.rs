@@ -19,7 +19,7 @@ use mesh::seal::{SecretsKey, Unreadable};
 use mesh::{AdmittedKeys, Message, QuicTransport, Refusal, Request, StartError, Transport};
 use parking_lot::Mutex;
 use protocol::{Kind, Lane, SecretsKeys, SecretsKeysCall};
-use repr::{Level, SqlError};
+use repr::{Feature, SqlError};
 use state::command::Command;
 use state::keys::{KeyOp, NodeKeys, SealedAuthority};
 use state::{Authority, Node, NodeStatus, State};
@@ -194,7 +194,7 @@ impl KeyManager {
 
     /// Does one thing. False: there is nothing that this node could do now.
     async fn step(&self, state: &State) -> Result<bool, KeysError> {
-        if state.catalog().level < Level(1) {
+        if !state.catalog().level.has(Feature::SealedKeys) {
             return self.transfer_openly(state).await;
         }
         Ok(self.fetch(state).await?
@@ -346,7 +346,7 @@ impl KeyManager {
             return Ok(false);
         }
         let have_started = present(state).all(|node| node.incarnation > 0);
-        if !have_started || state.members().level_of_members() >= Level(1) {
+        if !have_started || state.members().level_of_members().has(Feature::SealedKeys) {
             return Ok(false);
         }
         let authority = Authority {

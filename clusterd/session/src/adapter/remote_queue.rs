@@ -14,8 +14,8 @@ use mesh::{Message, Refusal, Request, Stream, Transport};
 use node::env::{Env, locks};
 use protocol::locks::{AcquireRequest, Acquisition, LockCommand};
 use protocol::{Kind, Lane, TurnCall};
-use repr::Level;
-use state::lock::{Lock, LockMode, LockObject, TABLE_LOCKS_LEVEL};
+use repr::{Feature, Level};
+use state::lock::{Lock, LockMode, LockObject};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ impl Adapter {
 
     async fn at_leader(&self, mut turn: QueuePermit) -> QueuePermit {
         let level = self.env.storage().view().catalog().level;
-        if level < TABLE_LOCKS_LEVEL {
+        if !level.has(Feature::TableLocks) {
             return self.borrow_turn(turn, level).await;
         }
         let owner = Session {
@@ -83,7 +83,7 @@ impl Adapter {
             .env
             .leader()
             .filter(|leader| *leader != self.env.node());
-        let Some(leader) = leader.filter(|_| level >= Level(1)) else {
+        let Some(leader) = leader.filter(|_| level.has(Feature::RemoteTurns)) else {
             return turn;
         };
         let of = turn.of().number();

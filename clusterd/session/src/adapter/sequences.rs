@@ -28,7 +28,7 @@ use parking_lot::{Mutex, RwLock};
 use positions::LeaderPositions;
 use protocol::{Kind, Lane};
 use repr::error::Result;
-use repr::{GlobalId, Level, SqlError};
+use repr::{Feature, GlobalId, SqlError};
 use restarts::Restarts;
 use state::state::{ReservedNumbers, SequenceValue};
 use state::{Command, Outcome, State};
@@ -48,9 +48,6 @@ const LONG: Duration = Duration::from_secs(10);
 /// A range has at most this part of the numbers that are left before the sequence ends: numbers
 /// that another node holds cannot be used here.
 const PART_OF_REST: u64 = 64;
-
-/// From this level on, sequences with CACHE 1 are ordered.
-const ORDERED_SINCE: Level = Level(3);
 
 /// The answer to a request for numbers.
 pub enum NumbersReply {
@@ -224,8 +221,7 @@ impl Sequences {
 
     /// Whether the numbers of ordered sequences come from [`Sequences::draw`].
     pub fn draws_at_leader(&self) -> bool {
-        !self.env.group().leads_alone()
-            && self.env.storage().view().catalog().level >= ORDERED_SINCE
+        !self.env.group().leads_alone() && self.env.has_feature(Feature::OrderedSequences)
     }
 
     /// Whether each number of the sequence is larger than those returned before, on any node.
@@ -366,7 +362,7 @@ impl Sequences {
 
 /// A temporary sequence has one user, so it is in order without the leader.
 fn is_ordered(catalog: &Catalog, id: GlobalId) -> bool {
-    catalog.level >= ORDERED_SINCE
+    catalog.level.has(Feature::OrderedSequences)
         && catalog.item(id).is_some_and(|item| {
             item.sequence().is_some_and(|sequence| sequence.cache == 1)
                 && catalog.temporary_schema_of(item).is_none()

@@ -14,7 +14,7 @@ use protocol::monitoring::{
     StorageReport, ViewStorageReport,
 };
 use protocol::{Kind, Lane};
-use repr::{GlobalId, Level, NodeId};
+use repr::{Feature, GlobalId, NodeId};
 use repr::{PgTimestamp, SqlError};
 use serde::de::DeserializeOwned;
 use state::NodeStatus;
@@ -113,7 +113,7 @@ fn nodes(adapter: &Adapter) -> Vec<NodeId> {
         .filter(|node| node.status != NodeStatus::Removed);
     let others = present
         .map(|node| node.id)
-        .filter(|node| *node != own && state.catalog().level >= Level(2));
+        .filter(|node| *node != own && state.catalog().level.has(Feature::RemoteMonitoring));
     let mut nodes: Vec<NodeId> = others.chain([own]).collect();
     nodes.sort_unstable();
     nodes

@@ -10,7 +10,7 @@ use planner::mir::time::logical_now;
 use planner::statement::ddl::rules::for_indexed_rows;
 use planner::statement::ddl::rules::predicate_of;
 use planner::statement::key_parts;
-use repr::{ClusterId, ColumnType, GlobalId, Level, ShardId, SqlError};
+use repr::{ClusterId, ColumnType, Feature, GlobalId, Level, ShardId, SqlError};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -276,8 +276,8 @@ impl<'a> CatalogOracle<'a> {
         let catalog = self.catalog;
         let plan = |sql: &str| self.definitions.index_key(catalog, index.on, sql);
         // Older releases look rows up in a partial index without regard to its condition.
-        let predicate =
-            predicate_of(catalog.rules.of(index.on), id).filter(|_| catalog.level >= Level(3));
+        let predicate = predicate_of(catalog.rules.of(index.on), id)
+            .filter(|_| catalog.level.has(Feature::PartialIndexConditions));
         let columns = catalog
             .item(index.on)
             .and_then(|on| on.columns())

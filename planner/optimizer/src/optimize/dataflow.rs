@@ -15,7 +15,7 @@ use plan::lir::{Dataflow, Export, ExportKind, Node, nests_within_limit};
 use plan::mir::Id;
 use plan::{Mir, ScalarExpr};
 use planner::mir::level::{not_yet, scalar_at_level};
-use repr::{ClusterId, ColumnType, GlobalId, Level, ShardId, SqlError, SqlState};
+use repr::{ClusterId, ColumnType, Feature, GlobalId, Level, ShardId, SqlError, SqlState};
 use std::collections::BTreeSet;
 
 /// The export that a dataflow is built for.
@@ -170,12 +170,12 @@ pub(crate) fn build(
     let types = mir.types();
     let reads = mir.depends_on();
     if mir.is_recursive() {
-        if catalog.level() < Level(2) {
+        if !catalog.level().has(Feature::MaintainedRecursion) {
             return Err(not_yet("WITH RECURSIVE in a maintained view or SUBSCRIBE"));
         }
         fixpoints(&mut mir)?;
     }
-    if export.time() == Time::Moving && catalog.level() >= Level(2) {
+    if export.time() == Time::Moving && catalog.level().has(Feature::NowInViews) {
         temporal_filters(&mut mir, export.zone(), catalog.level())?;
     }
     let mir = implement_joins(mir, &imports, export.time() == Time::Moving)?;
@@ -219,7 +219,7 @@ fn implement_joins(
     imports: &ClusterImports<'_>,
     is_maintained: bool,
 ) -> Result<Mir, SqlError> {
-    if is_maintained && imports.catalog.level() >= Level(2) {
+    if is_maintained && imports.catalog.level().has(Feature::RangeJoins) {
         mir = range_joins(mir);
     }
     let keys = |id| {

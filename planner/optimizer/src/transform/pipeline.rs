@@ -45,7 +45,7 @@ use crate::transform::union_cancel::union_cancel;
 use plan::Mir;
 use planner::mir::level::at_level;
 use planner::mir::time::reads_time;
-use repr::Level;
+use repr::Feature;
 use std::convert::Infallible;
 
 /// A plan that still changes after this number of rounds is taken as it is.
@@ -108,9 +108,6 @@ pub const MAINTAINED: &[(&str, MaintainedRewrite)] = &[
     ("left_join_chains", |mir, _| left_join_chains(mir)),
 ];
 
-/// The level from which on [`MAINTAINED`] applies. Those rewrites use its operators.
-const MAINTAINED_SINCE: Level = Level(2);
-
 /// The rewrites that end the logical phase.
 pub const FINAL: &[(&str, Rewrite)] = &[
     ("common_subplans", common_subplans),
@@ -155,7 +152,10 @@ pub fn optimize_maintained<E>(
 ) -> Result<Optimized, E> {
     optimize_with(
         mir,
-        (maintenance.level >= MAINTAINED_SINCE).then_some(maintenance),
+        maintenance
+            .level
+            .has(Feature::MaintainedRewrites)
+            .then_some(maintenance),
         &check,
     )
 }

@@ -54,12 +54,8 @@ use plan::{Mir, ScalarExpr};
 use planner::mir::expr::{self, filtered};
 use planner::mir::level::not_yet;
 use planner::mir::{boxed, visit_scalars_mut};
-use repr::{Level, SqlError, SqlState, SqlType};
+use repr::{Feature, Level, SqlError, SqlState, SqlType};
 use std::mem::take;
-
-/// Below this level, only filters may read the time, and only on one side of a comparison. Older
-/// nodes could not plan other views again.
-pub const EXPRESSIONS_SINCE: Level = Level(3);
 
 const MZ_NOW: ScalarExpr = ScalarExpr::Unmaterializable(Unmaterializable::MzNow);
 
@@ -296,7 +292,7 @@ fn replace_time(e: &mut ScalarExpr, time: &ScalarExpr) {
 }
 
 fn check_level(level: Level) -> Result<(), SqlError> {
-    if level < EXPRESSIONS_SINCE {
+    if !level.has(Feature::TemporalExpressions) {
         return Err(not_yet("this use of the current time in a maintained view"));
     }
     Ok(())

@@ -16,13 +16,13 @@ use crate::mir_mfp::{MirMfp, select};
 use crate::transform::Maintenance;
 use crate::transform::inline_lets::{get_local, is_local};
 use crate::transform::scalars::{case, int8, place, shifted};
-use crate::transform::temporal::{EXPRESSIONS_SINCE, is_continuous};
+use crate::transform::temporal::is_continuous;
 use plan::{Mir, ScalarExpr, WindowExpr};
 use planner::mir::{expr, visit_scalars_mut};
-use repr::SqlType;
+use repr::{Feature, SqlType};
 
 pub fn time_pullup(mir: &mut Mir, maintenance: &Maintenance<'_>) {
-    if maintenance.level >= EXPRESSIONS_SINCE {
+    if maintenance.level.has(Feature::TemporalExpressions) {
         rewrite(mir);
     }
 }

@@ -208,6 +208,10 @@ impl FuncDef {
     /// Marks a function that releases of lower levels do not have: below this level its use is
     /// refused.
     pub(crate) const fn since(self, level: Level) -> FuncDef {
+        assert!(
+            level.0 <= Level::NEWEST_EXPRESSIONS.0,
+            "raise Level::NEWEST_EXPRESSIONS, or plans are not checked for this function"
+        );
         FuncDef {
             since: level,
             ..self
@@ -219,9 +223,8 @@ impl FuncDef {
     /// every node. Only this one is used by the planner.
     pub(crate) const fn corrects(self, name: &'static str, since: Level) -> FuncDef {
         FuncDef {
-            since,
             corrects: Some(name),
-            ..self
+            ..self.since(since)
         }
     }
 

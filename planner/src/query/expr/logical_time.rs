@@ -8,7 +8,7 @@ use crate::mir::level::not_yet;
 use crate::query::QueryContext;
 use crate::types::coerce::Typed;
 use plan::Func;
-use repr::{FormatCtx, Level, SqlError, SqlType};
+use repr::{Feature, FormatCtx, SqlError, SqlType};
 
 /// An `mz_timestamp` plus or minus an interval; `None` for other operators and operands. The result
 /// is a timestamptz, because it may be before 1970. Days and months are those of UTC.
@@ -27,7 +27,7 @@ pub(super) fn shifted(
         "+" if fits(right, left) => ("timestamptz_pl_interval", right, left),
         _ => return Ok(None),
     };
-    if qcx.session.catalog.level < Level(2) {
+    if !qcx.session.catalog.level.has(Feature::NowInViews) {
         return Err(not_yet(&format!("mz_timestamp {symbol} interval")));
     }
     let ty = SqlType::TimestampTz(None);

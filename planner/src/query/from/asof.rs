@@ -16,7 +16,7 @@ use crate::mir::level::not_yet;
 use crate::query::QueryContext;
 use plan::Func;
 use plan::mir::ColumnOrder;
-use repr::{Datum, Level, SqlError, SqlType};
+use repr::{Datum, Feature, SqlError, SqlType};
 pub(super) use syntax::ast::is_asof;
 use syntax::ast::sql::{Expr, Join, JoinConstraint, JoinOperator};
 
@@ -39,7 +39,7 @@ pub(super) fn plan(
     match_condition: Option<Vec<HirScalar>>,
 ) -> Result<Hir, SqlError> {
     // Older nodes could not read the text of a view.
-    if qcx.session.catalog.level < Level(2) {
+    if !qcx.session.catalog.level.has(Feature::AsofJoins) {
         return Err(not_yet("ASOF JOIN"));
     }
     if matches!(kind, JoinKind::Right | JoinKind::Full) {
@@ -56,7 +56,7 @@ pub(super) fn plan(
     let mut on = inside_right(on, left_arity);
     let match_condition = match_condition.map(|conjuncts| inside_right(conjuncts, left_arity));
     let (sort_key, desc) = nearest_first(match_condition.as_ref().unwrap_or(&on))?;
-    if sort_key.len() > 1 && qcx.session.catalog.level < Level(3) {
+    if sort_key.len() > 1 && !qcx.session.catalog.level.has(Feature::AsofJoinsByRows) {
         return Err(not_yet("ASOF JOIN by a comparison of rows"));
     }
     on.extend(match_condition.into_iter().flatten());

@@ -12,11 +12,11 @@ use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use plan::scalar::Unmaterializable;
 use plan::scalar::sequence_calls::LockFunction;
-use repr::{Datum, Level, SqlError, SqlState, SqlType};
+use repr::{Datum, Feature, Level, SqlError, SqlState, SqlType};
 
 /// Nodes of the first release cannot read what is said about locks and notifications.
 pub(crate) fn check_locks_are_known(level: Level, what: &str) -> Result<(), SqlError> {
-    if level < Level(1) {
+    if !level.has(Feature::LocksAndNotifications) {
         let message = format!("{what} cannot be used until all nodes run this release");
         Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
             .with_hint("SHOW NODES lists the version that each node runs."))

@@ -14,7 +14,7 @@ use crate::types::coerce::Typed;
 use crate::types::equality::check_order;
 use plan::AggregateFunc;
 use plan::agg::Statistic;
-use repr::{Datum, Level, SqlError, SqlType};
+use repr::{Datum, Feature, SqlError, SqlType};
 
 /// Which rows are aggregated.
 #[derive(Clone, Copy)]
@@ -31,7 +31,7 @@ pub(super) fn min_by(
     over: Over,
     at: usize,
 ) -> Result<Typed, SqlError> {
-    if qcx.session.catalog.level < Level(2) {
+    if !qcx.session.catalog.level.has(Feature::MinMaxBy) {
         return Err(not_yet(&format!("function {name}")).at(at));
     }
     let types: Vec<SqlType> = args.iter().map(|a| a.ty.clone()).collect();

@@ -4,7 +4,7 @@ use crate::mir::level::not_yet;
 use crate::query::QueryContext;
 use plan::WindowFunc;
 use plan::window::ValueFunc;
-use repr::{Level, SqlError, SqlState};
+use repr::{Feature, SqlError, SqlState};
 use syntax::ast::sql::{Function, FunctionArgumentClause, FunctionArguments, NullTreatment};
 
 fn written(function: &Function) -> Option<NullTreatment> {
@@ -37,7 +37,7 @@ pub(super) fn check(
                     Give an aggregate FILTER (WHERE ... IS NOT NULL).";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(hint));
     }
-    if qcx.session.catalog.level < Level(2) {
+    if !qcx.session.catalog.level.has(Feature::IgnoreNulls) {
         return Err(not_yet(&treatment.to_string()));
     }
     Ok(())

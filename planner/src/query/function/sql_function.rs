@@ -9,7 +9,7 @@ use crate::query::{Ctx, Env, QueryContext};
 use crate::scope::{Scope, ScopeColumn};
 use crate::types::cast::{CastContext, cast_context};
 use crate::types::coerce::Typed;
-use repr::{SqlError, SqlType};
+use repr::{Feature, SqlError, SqlType};
 
 /// A function: its name, the names and types of its arguments (a row has none), the type of its
 /// value, its definition.
@@ -286,7 +286,7 @@ pub(super) fn function_in_sql(
         });
     }
     if matches!(name, "row_security_active" | "mz_is_superuser")
-        && qcx.session.catalog.level < repr::Level(3)
+        && !qcx.session.catalog.level.has(Feature::AccessFunctions)
     {
         return Err(SqlError::needs_upgrade(name));
     }

@@ -11,7 +11,7 @@ use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use crate::types::fields::FieldNames;
 use plan::TableFunc;
-use repr::{Datum, SqlError, SqlState, SqlType};
+use repr::{Datum, Feature, SqlError, SqlState, SqlType};
 use syntax::error::unsupported_feature;
 
 /// A set-returning function with its arguments.
@@ -148,7 +148,7 @@ pub(crate) fn table_call(
                 .try_coerce(args.remove(0), &texts, CastContext::Implicit);
             let args = vec![arg.map_err(|_| missing())?];
             let (func, returns) = match name {
-                "mz_aclexplode" if qcx.session.catalog.level < repr::Level(3) => {
+                "mz_aclexplode" if !qcx.session.catalog.level.has(Feature::AccessFunctions) => {
                     return Err(SqlError::needs_upgrade(name));
                 }
                 "aclexplode" | "mz_aclexplode" => (

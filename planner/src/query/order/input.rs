@@ -18,7 +18,7 @@ use plan::mir::ColumnOrder;
 use plan::table_func::StepCall;
 use plan::window::{Bound, Exclude, FrameUnits};
 use plan::{AggregateFunc, TableFunc, WindowFunc};
-use repr::{Datum, Level, SqlError, SqlType};
+use repr::{Datum, Feature, SqlError, SqlType};
 use syntax::ast::sql::{
     Distinct, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectNamePart, Query, Select,
     SelectItem, SetExpr, TableFactor, WindowType,
@@ -161,7 +161,7 @@ pub(crate) fn number_rows(session: &SessionView<'_>, hir: &mut Hir) -> bool {
     else {
         return false;
     };
-    if !has_order(func) || session.catalog.level < Level(1) {
+    if !has_order(func) || !session.catalog.level.has(Feature::MoreTableFunctions) {
         return false;
     }
     let args = args.len();

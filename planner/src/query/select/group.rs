@@ -9,7 +9,7 @@ use crate::query::{Ctx, QueryContext};
 use crate::scope::Scope;
 use crate::types::coerce::Typed;
 use crate::types::equality::check_equality;
-use repr::{Datum, Level, SqlError, SqlState, SqlType};
+use repr::{Datum, Feature, Level, SqlError, SqlState, SqlType};
 use std::collections::{BTreeMap, BTreeSet};
 use syntax::ast::position;
 use syntax::ast::sql::Select;
@@ -30,8 +30,7 @@ pub(super) struct Grouping<'s> {
     outputs: Vec<Option<usize>>,
     /// Where columns were named, for messages.
     seen: BTreeMap<usize, usize>,
-    /// Whether all nodes know exact aggregates of floats, and order statistics.
-    is_level_2: bool,
+    level: Level,
 }
 
 /// The planned GROUP BY clause.
@@ -218,7 +217,7 @@ impl<'s> Grouping<'s> {
             sets,
             outputs,
             seen,
-            is_level_2: level >= Level(2),
+            level,
         }
     }
 
@@ -265,7 +264,9 @@ impl<'s> Grouping<'s> {
         if let Some(i) = self.key(&expr) {
             return Ok(HirScalar::column(self.first() + i));
         }
-        if let Some(statistic) = order_statistic(&expr).filter(|_| self.is_level_2) {
+        if let Some(statistic) =
+            order_statistic(&expr).filter(|_| self.level.has(Feature::OrderStatistics))
+        {
             return Ok(self.aggregate(statistic));
         }
         match expr {
@@ -289,7 +290,11 @@ impl<'s> Grouping<'s> {
     /// The column of the groups that has this aggregate.
     fn aggregate(&mut self, mut aggregate: HirAggregate) -> HirScalar {
         // A group has no order in which floats could be rounded one by one, as a window has.
-        if let Some(exact) = aggregate.func.exact().filter(|_| self.is_level_2) {
+        if let Some(exact) = aggregate
+            .func
+            .exact()
+            .filter(|_| self.level.has(Feature::ExactFloatAggregates))
+        {
             aggregate.func = exact;
         }
         let known = self.aggregates.iter().position(|a| *a == aggregate);

@@ -22,7 +22,7 @@ use crate::query::order::named_output;
 use crate::query::{Ctx, NameUse, QueryContext};
 use crate::scope::ambiguous_column;
 use crate::types::coerce::Typed;
-use repr::{Level, SqlError, SqlState};
+use repr::{Feature, SqlError, SqlState};
 use syntax::ast::position;
 use syntax::ast::sql::{Expr, Ident, Spanned};
 use syntax::name::quote;
@@ -43,7 +43,7 @@ pub(super) fn condition(
     outputs: Outputs<'_>,
 ) -> Result<HirScalar, SqlError> {
     let at = position(condition.span());
-    if qcx.session.catalog.level < Level(2) {
+    if !qcx.session.catalog.level.has(Feature::Qualify) {
         return Err(not_yet("QUALIFY").at(at));
     }
     let own = Ctx {

@@ -33,7 +33,7 @@ use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use crate::types::declared::declared_type;
 use plan::mir::{RecursionKind, RecursionLimit};
-use repr::{ColumnType, Datum, Level, SqlError, SqlState, SqlType};
+use repr::{ColumnType, Datum, Feature, SqlError, SqlState, SqlType};
 use std::ops::Range;
 use syntax::ast::clauses::MutuallyRecursive;
 use syntax::ast::position;
@@ -62,7 +62,7 @@ pub(crate) fn plan(
     env: Env<'_>,
     in_order: bool,
 ) -> Result<PlannedQuery, SqlError> {
-    if qcx.session.catalog.level < Level(2) {
+    if !qcx.session.catalog.level.has(Feature::MaintainedRecursion) {
         return Err(not_yet("WITH MUTUALLY RECURSIVE"));
     }
     if queries.len() > QUERIES_MAX {

@@ -4,19 +4,17 @@ use crate::session::SessionView;
 use crate::statement::connector::external::external_named;
 use catalog::Catalog;
 use catalog::logins::{JwtKeys, JwtOptions};
-use repr::level::Level;
-use repr::{GlobalId, SqlError, SqlState};
+use repr::{Feature, GlobalId, SqlError, SqlState};
 use syntax::ast::{ObjectKind, OptionValue, WithOption};
 use syntax::name::Name;
 
-const JWT_SINCE: Level = Level(3);
 const TEXT_BYTES_MAX: usize = 2048;
 
 pub(super) fn jwt_options(
     session: &SessionView<'_>,
     options: &[WithOption],
 ) -> Result<JwtOptions, SqlError> {
-    if session.catalog.level < JWT_SINCE {
+    if !session.catalog.level.has(Feature::JwtLogins) {
         return Err(SqlError::unsupported(
             "METHOD JWT below feature level 3",
             "Finish the upgrade of all nodes first.",

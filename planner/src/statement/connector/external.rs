@@ -16,7 +16,7 @@ use catalog::Catalog;
 use catalog::external::{Connection, ConnectionValue, External, ExternalKind, Sealed, System};
 use options::{check_complete, checked_value, known_option, system, system_words};
 use plan::ScalarExpr;
-use repr::{GlobalId, Level, Notice, SchemaId, SqlError, SqlState, SqlType};
+use repr::{Feature, GlobalId, Notice, SchemaId, SqlError, SqlState, SqlType};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ pub(crate) fn external_statement(
     scx: &StatementContext<'_>,
     statement: &ExternalStatement,
 ) -> Result<Plan, SqlError> {
-    if scx.session.catalog.level < Level(1) {
+    if !scx.session.catalog.level.has(Feature::Connectors) {
         let message = "secrets and connections cannot be used until all nodes run this release";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
             .with_hint("SHOW NODES lists the version that each node runs."));
@@ -83,7 +83,9 @@ pub(crate) fn external_statement(
                     to: system(to)?,
                     options: BTreeMap::new(),
                 };
-                if connection.to == System::Http && scx.session.catalog.level < Level(3) {
+                if connection.to == System::Http
+                    && !scx.session.catalog.level.has(Feature::HttpConnections)
+                {
                     return Err(SqlError::needs_upgrade("a connection to HTTP"));
                 }
                 set_options(scx.session, &mut connection, options)?;

@@ -19,7 +19,7 @@ use crate::statement::ddl::table::check_free;
 use crate::statement::ddl::temporary::check_permanent;
 use catalog::source::TableOrigin;
 use catalog::{Catalog, Item, ItemKind, Origin, Source};
-use repr::{ClusterId, GlobalId, Level, SchemaId, ShardId, SqlError, SqlState};
+use repr::{ClusterId, Feature, GlobalId, SchemaId, ShardId, SqlError, SqlState};
 use std::collections::BTreeSet;
 use syntax::ast::sql::{Ident, ObjectName};
 use syntax::ast::{
@@ -104,7 +104,7 @@ pub(super) fn new_connector(
     tag: &str,
     plan: impl FnOnce(Connector) -> Result<Plan, SqlError>,
 ) -> Result<Plan, SqlError> {
-    if session.catalog.level < Level(1) {
+    if !session.catalog.level.has(Feature::Connectors) {
         let message = "this source or sink cannot be used until all nodes run this release";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
             .with_hint("SHOW NODES lists the version that each node runs."));

@@ -13,7 +13,7 @@ use catalog::external::System;
 use catalog::sink::{MirrorTable, SinkKind, Topic};
 use catalog::topic::{Encoding, Envelope, SinkFormat};
 use catalog::{Catalog, Column, Item, ItemKind, Sink};
-use repr::{Level, ShardId, SqlError, SqlState};
+use repr::{Feature, ShardId, SqlError, SqlState};
 use syntax::ast::{CreateSink, WithOption};
 use syntax::name::{Name, quote, split_name};
 use syntax::parse::fold;
@@ -238,7 +238,7 @@ fn places_of(names: &[String], sent: &[Column]) -> Result<Vec<usize>, SqlError> 
 }
 
 fn mirror_table(catalog: &Catalog, create: &CreateSink) -> Result<MirrorTable, SqlError> {
-    if catalog.level < Level(3) {
+    if !catalog.level.has(Feature::PostgresSinks) {
         return Err(SqlError::needs_upgrade("a sink to PostgreSQL"));
     }
     if create.envelope != Envelope::Upsert || !has_snapshot(&create.with)? {

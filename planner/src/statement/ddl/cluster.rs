@@ -6,7 +6,7 @@ use crate::mir::level::not_yet;
 use crate::plans::{AlterClusterPlan, CreateClusterPlan, DdlPlan, Plan, WaitUntilReady};
 use crate::session::SessionView;
 use catalog::{Cluster, Item, PROCESSES_MAX};
-use repr::{Level, NodeId, SqlError, SqlState};
+use repr::{Feature, Level, NodeId, SqlError, SqlState};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use syntax::ast::sql::Ident;
@@ -233,7 +233,9 @@ fn options(
             }
             "memory limit" => options.memory_limit_bytes = Some(bytes(option)?),
             "placement" => options.placement = Some(nodes(option)?),
-            "size" if session.catalog.level < Level(2) => return Err(not_yet("SIZE")),
+            "size" if !session.catalog.level.has(Feature::ClusterSizing) => {
+                return Err(not_yet("SIZE"));
+            }
             "size" => options.size = Some(text(option)?.to_owned()),
             // Tools for Materialize send these. They ask for what every CLUSTER does.
             "introspection interval" => drop(nonnegative_us(session, text(option)?)?),
@@ -292,7 +294,7 @@ fn text(option: &WithOption) -> Result<&str, SqlError> {
 
 fn replicas(option: &WithOption, level: Level) -> Result<u32, SqlError> {
     match count(option)? {
-        0 if level < Level(2) => Err(not_yet("REPLICATION FACTOR 0")),
+        0 if !level.has(Feature::ClusterSizing) => Err(not_yet("REPLICATION FACTOR 0")),
         n @ 0..=REPLICATION_FACTOR_MAX => Ok(n),
         _ => Err(SqlError::new(
             SqlState::INVALID_PARAMETER_VALUE,
@@ -303,7 +305,7 @@ fn replicas(option: &WithOption, level: Level) -> Result<u32, SqlError> {
 
 fn processes(option: &WithOption, level: Level) -> Result<u32, SqlError> {
     match count(option)? {
-        2..=PROCESSES_MAX if level < Level(2) => Err(not_yet("PROCESSES")),
+        2..=PROCESSES_MAX if !level.has(Feature::ReplicaProcesses) => Err(not_yet("PROCESSES")),
         n @ 1..=PROCESSES_MAX => Ok(n),
         _ => Err(SqlError::new(
             SqlState::INVALID_PARAMETER_VALUE,

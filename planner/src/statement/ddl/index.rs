@@ -22,7 +22,7 @@ use crate::types::equality::check_index;
 use catalog::rules::Rule;
 use catalog::{Index, IndexKey, Item, ItemKind};
 use plan::ScalarExpr;
-use repr::{GlobalId, Level, Notice, RelationDesc, SqlError, SqlState};
+use repr::{Feature, GlobalId, Notice, RelationDesc, SqlError, SqlState};
 use std::collections::BTreeSet;
 use syntax::ast::sql::{Expr, Spanned};
 use syntax::ast::{CreateIndex, position};
@@ -262,7 +262,7 @@ fn index_name(
 /// Refuses a UNIQUE index that the dataflow of its view cannot check.
 fn check_enforceable(session: &SessionView<'_>, create: &CreateIndex) -> Result<(), SqlError> {
     let what = "a UNIQUE index whose keys do not follow from the view's query";
-    if session.catalog.level < Level(2) {
+    if !session.catalog.level.has(Feature::UniqueViewIndexes) {
         return Err(SqlError::needs_upgrade(what));
     }
     if !create.nulls_distinct {

@@ -16,7 +16,7 @@ use crate::session::SessionView;
 use crate::statement::query::item_kind;
 use catalog::security::{Policy, PolicyCommand};
 use catalog::{Catalog, Item, ItemKind, Subject};
-use repr::{GlobalId, Level, Notice, SqlError, SqlState};
+use repr::{Feature, GlobalId, Notice, SqlError, SqlState};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use syntax::ast::sql::{Ident, ObjectName};
@@ -125,7 +125,7 @@ pub(super) fn policy_named(
 }
 
 fn check_level(catalog: &Catalog) -> Result<(), SqlError> {
-    if catalog.level < Level(3) {
+    if !catalog.level.has(Feature::RowSecurity) {
         return Err(SqlError::needs_upgrade("row-level security"));
     }
     Ok(())

@@ -26,7 +26,7 @@ use catalog::{Catalog, Item, ItemKind};
 use constraint::Names;
 use foreign_key::ForeignKeyDraft;
 use plan::ScalarExpr;
-use repr::{ColumnType, GlobalId, Level, RelationDesc, SqlError, SqlState, SqlType};
+use repr::{ColumnType, Feature, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use syntax::ast::sql::{ColumnOption, Expr, Ident, Spanned, TableConstraint};
 use syntax::ast::{ConstraintNotes, position};
 use syntax::error::unsupported_feature;
@@ -207,7 +207,7 @@ pub(super) fn more_rules(
 
 /// Rules are stored from feature level 1 on.
 pub(crate) fn check_rules_known(session: &SessionView<'_>, what: &str) -> Result<(), SqlError> {
-    if session.catalog.level >= Level(1) {
+    if session.catalog.level.has(Feature::TableRules) {
         return Ok(());
     }
     let message = format!("{what} cannot be used until all nodes run this release");

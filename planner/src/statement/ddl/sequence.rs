@@ -19,7 +19,7 @@ use crate::statement::ddl::taken::taken_names;
 use crate::statement::ddl::temporary::schema_of_new;
 use catalog::{Catalog, Item, ItemKind, Sequence, SequenceOwner, Subject};
 use options::Options;
-use repr::{GlobalId, Level, Notice, RoleId, SchemaId, SqlError, SqlState};
+use repr::{Feature, GlobalId, Notice, RoleId, SchemaId, SqlError, SqlState};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use syntax::ast::sql::ObjectName;
@@ -275,7 +275,7 @@ fn without_position(mut error: SqlError) -> SqlError {
 
 /// Nodes of the first release cannot read sequences.
 pub(super) fn check_level(catalog: &Catalog) -> Result<(), SqlError> {
-    if catalog.level < Level(1) {
+    if !catalog.level.has(Feature::Sequences) {
         Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,
             "sequences cannot be used until all nodes run this release",

@@ -30,7 +30,7 @@ use catalog::{
     Catalog, Column, ColumnDefault, Item, ItemKind, KeyConstraint, KeyConstraintKind, Table,
 };
 use repr::error::Cause;
-use repr::{GlobalId, Level, Notice, SchemaId, ShardId, SqlError, SqlState, SqlType};
+use repr::{Feature, GlobalId, Notice, SchemaId, ShardId, SqlError, SqlState, SqlType};
 use std::collections::BTreeSet;
 use syntax::ast::sql::{
     ColumnDef, ColumnOption, CreateTable, CreateTableOptions, Expr, Ident, IndexColumn,
@@ -399,7 +399,7 @@ pub(super) fn check_default(
     let found = typed.ty.clone();
     let at = position(expr.span());
     // The first release gives all rows of a statement the same value.
-    if planner.is_random() && session.catalog.level < Level(1) {
+    if planner.is_random() && !session.catalog.level.has(Feature::RandomDefaults) {
         let message = "cannot use random() in DEFAULT expression until all nodes run this release";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
             .with_hint("SHOW NODES lists the version that each node runs.")

@@ -10,7 +10,7 @@ use crate::statement::StatementContext;
 use crate::statement::ddl::sequence::text::relations_in;
 use catalog::temporary::OnCommit;
 use catalog::{Catalog, Item, ItemKind, Schema};
-use repr::{GlobalId, Level, SchemaId, SqlError, SqlState};
+use repr::{Feature, GlobalId, SchemaId, SqlError, SqlState};
 use std::sync::Arc;
 use syntax::ast::sql::{ObjectName, OnCommit as Clause};
 use syntax::error::unsupported_feature;
@@ -37,7 +37,7 @@ pub(crate) fn creating(
     if !temporary || scx.session.temporary.is_some() {
         return make(scx, temporary, params);
     }
-    if scx.session.catalog.level < Level(1) {
+    if !scx.session.catalog.level.has(Feature::TemporaryObjects) {
         let message = "temporary objects cannot be used until all nodes run this release";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
             .with_hint("SHOW NODES lists the version that each node runs."));

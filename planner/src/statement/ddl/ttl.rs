@@ -5,7 +5,7 @@ use crate::session::SessionView;
 use crate::statement::connector::ingest::origin::text;
 use catalog::rules::{Attribute, DeclaredAttribute, Part, Rule, Ttl};
 use catalog::{Catalog, Column, Item};
-use repr::{Datum, FormatCtx, Level, RowArena, SqlError, SqlState, SqlType};
+use repr::{Datum, Feature, FormatCtx, RowArena, SqlError, SqlState, SqlType};
 use syntax::ast::WithOption;
 
 /// About 1,000 years.
@@ -36,7 +36,7 @@ impl TtlOptions {
         };
         if given == TtlOptions::default() {
             Ok(None)
-        } else if session.catalog.level < Level(3) {
+        } else if !session.catalog.level.has(Feature::Ttl) {
             Err(SqlError::needs_upgrade("TTL"))
         } else {
             Ok(Some(given))

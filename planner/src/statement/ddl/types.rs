@@ -20,7 +20,7 @@ use catalog::rules::Rule;
 use catalog::types::{TypeKind, UserType};
 use catalog::{Catalog, Item};
 pub use domain::{DomainRule, DomainScan, broken_rule};
-use repr::{GlobalId, Level, Notice, SchemaId, SqlError, SqlState};
+use repr::{Feature, GlobalId, Notice, SchemaId, SqlError, SqlState};
 use std::sync::Arc;
 use syntax::ast::sql::{Ident, ObjectName};
 use syntax::ast::{TypeChange, TypeKeyword, TypeStatement, position};
@@ -146,7 +146,7 @@ pub(crate) fn type_statement(
 
 /// Types of users are stored from feature level 1 on.
 fn check_types_known(session: &SessionView<'_>) -> Result<(), SqlError> {
-    if session.catalog.level >= Level(1) {
+    if session.catalog.level.has(Feature::UserTypes) {
         return Ok(());
     }
     let message = "types cannot be created until all nodes run this release";

@@ -18,7 +18,7 @@ use catalog::{Column, Item, ItemKind, MaterializedView, Plan as StoredPlan, View
 use plan::scalar::Unmaterializable;
 use plan::scalar::func::{JsonRows, lists_labels, quote_literal};
 use plan::{Mir, ScalarExpr, TableFunc};
-use repr::{GlobalId, Level, Notice, RelationDesc, SqlError, SqlState, SqlType};
+use repr::{Feature, GlobalId, Level, Notice, RelationDesc, SqlError, SqlState, SqlType};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use syntax::ast::{CreateView, position};
@@ -77,7 +77,7 @@ pub(crate) fn create_view(
     } else {
         lower(hir)?
     };
-    if !create.materialized && scx.session.catalog.level < repr::Level::NEWEST {
+    if !create.materialized {
         // Every node plans the text. The optimizer checks the plan of a materialized view.
         crate::mir::level::check_definition(&mir, scx.session.catalog.level)?;
     }
@@ -279,7 +279,8 @@ pub(super) fn check_materializable(session: &SessionView<'_>, mir: &Mir) -> Resu
 /// Refuses values that change from statement to statement; `mz_now()` and `now()` may become a
 /// temporal filter: the optimizer decides.
 fn check_scalars(mir: &Mir, level: Level) -> Result<(), SqlError> {
-    let (mut found, mut labels, mut since) = (None, false, Level(0));
+    let (mut found, mut labels) = (None, false);
+    let (mut now_in_filter, mut now_elsewhere) = (false, false);
     mir.visit(&mut |node| {
         visit_scalars(node, &mut |scalar| {
             scalar.visit(&mut |e| {
@@ -288,7 +289,8 @@ fn check_scalars(mir: &Mir, level: Level) -> Result<(), SqlError> {
                 {
                     if *value == Unmaterializable::Now {
                         let is_filter = matches!(node, Mir::Filter { .. });
-                        since = since.max(Level(if is_filter { 2 } else { 3 }));
+                        now_in_filter |= is_filter;
+                        now_elsewhere |= !is_filter;
                     } else {
                         found = Some(function_name(value));
                     }
@@ -317,10 +319,12 @@ fn check_scalars(mir: &Mir, level: Level) -> Result<(), SqlError> {
             .with_hint("Compare the text instead: write the enum value as status::text."));
     }
     match found {
-        None if level < since => Err(not_yet(match since {
-            Level(2) => "now() in a maintained view",
-            _ => "now() outside of the conditions of a maintained view",
-        })),
+        None if now_elsewhere && !level.has(Feature::TemporalExpressions) => Err(not_yet(
+            "now() outside of the conditions of a maintained view",
+        )),
+        None if now_in_filter && !level.has(Feature::NowInViews) => {
+            Err(not_yet("now() in a maintained view"))
+        }
         None => Ok(()),
         Some(name) => Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,
@@ -505,7 +509,7 @@ fn check_replaceable(
         let message = format!("\"{}\" is not a {kind}", old.name);
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
     }
-    if create.materialized && session.catalog.level < Level(2) {
+    if create.materialized && !session.catalog.level.has(Feature::ViewReplacement) {
         return Err(SqlError::needs_upgrade("OR REPLACE of a materialized view"));
     }
     if let Some(name) = create.cluster.as_ref().map(fold)

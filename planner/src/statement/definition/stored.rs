@@ -20,8 +20,8 @@ use crate::types::coerce::Typed;
 use catalog::{Catalog, ItemKind};
 use plan::scalar::EvalCtx;
 use plan::{Mir, ScalarExpr};
-use repr::RoleId;
-use repr::{ColumnOrigin, ColumnType, GlobalId, Level, RelationDesc, SchemaId, SqlError, SqlType};
+use repr::{ColumnOrigin, ColumnType, GlobalId, RelationDesc, SchemaId, SqlError, SqlType};
+use repr::{Feature, RoleId};
 
 /// The database of an item; none if there is no such item.
 pub(super) fn database_of(catalog: &Catalog, id: GlobalId) -> &str {
@@ -204,7 +204,7 @@ fn plan_as(
     reading: ViewReadOptions,
 ) -> Result<Mir, SqlError> {
     let (mut query, clauses) = syntax::parse::parse_query(sql)?;
-    if reading.is_materialized && catalog.level >= Level(2) {
+    if reading.is_materialized && catalog.level.has(Feature::NowInViews) {
         store_constants(&mut query)?;
     }
     stored_session(catalog, database, |session| {
@@ -366,7 +366,7 @@ pub(crate) fn independent_expr<'a>(
     let planner = QueryContext::of_definition(session);
     // Places are those in this text, not in the statement.
     let value = plan(&planner, &syntax::parse::parse_expr(&sql)?)?;
-    if session.catalog.level < Level::NEWEST {
+    if !session.catalog.level.has_all_expressions() {
         scalar_at_level(&mut lower_scalar(value, types)?, session.catalog.level)?;
     }
     crate::statement::ddl::view::independent_text(&sql, 1, &planner)

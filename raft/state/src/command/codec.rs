@@ -1,7 +1,7 @@
 //! The encoding of commands in the log.
 
-use repr::Level;
 use repr::codec::{self, CodecError};
+use repr::{Feature, Level};
 
 use super::Command;
 
@@ -35,7 +35,7 @@ impl Command {
 
     /// Maximum size of a command that every member can read.
     pub fn bytes_max(level: Level) -> usize {
-        if level >= Level(1) {
+        if level.has(Feature::LargeCommands) {
             COMMAND_BYTES_MAX
         } else {
             COMMAND_BYTES_MAX_BEFORE

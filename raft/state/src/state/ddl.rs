@@ -4,13 +4,12 @@ use catalog::security::RelationSecurity;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use repr::{ClusterId, GlobalId, Level, NodeId, RoleId, Row, ShardId, SqlType, Timestamp};
+use repr::{ClusterId, Feature, GlobalId, Level, NodeId, RoleId, Row, ShardId, SqlType, Timestamp};
 use table_engine::shard::ROW_OVERHEAD_BYTES;
 use table_engine::shard::{KeySpace, Shard};
 
 use super::{State, THRESHOLDS};
 use crate::command::{CatalogOp, Outcome};
-use crate::lock::TABLE_LOCKS_LEVEL;
 use catalog::access::{Membership, RoleDetails};
 use catalog::grants::{DefaultsOf, Grant, Grants};
 use catalog::{
@@ -731,7 +730,7 @@ impl State {
     /// Writers do not depend on the text, so the table keeps its version. An update without any
     /// change asks for a new version.
     pub fn changes_only_text(&self, new: &Item) -> bool {
-        self.catalog.level >= TABLE_LOCKS_LEVEL
+        self.catalog.level.has(Feature::TableLocks)
             && matches!(new.kind, ItemKind::Table(_))
             && self.catalog.item(new.id).is_some_and(|old| {
                 old.create_sql != new.create_sql

@@ -6,16 +6,13 @@ use std::sync::Arc;
 
 use catalog::session::Gateway;
 use parts::{Part, Run, Store, Sums};
-use repr::{Level, ShardId};
+use repr::{Feature, ShardId};
 use table_engine::shard::{Forest, Shard, StoreHandle, TreeKey};
 use table_engine::table::{LoadWriter, TableIndex};
 
 use super::State;
 use crate::Outcome;
 use crate::command::{COMMAND_BYTES_MAX, Holders, PartOp};
-
-/// From this feature level on, tables can have parts.
-pub const PARTS_LEVEL: Level = Level(2);
 
 /// A log entry must be able to delete a loaded row.
 const ROW_BYTES_MAX: usize = COMMAND_BYTES_MAX - 1024;
@@ -55,7 +52,7 @@ impl State {
             .items
             .owner_of(shard)
             .and_then(|id| self.catalog.item(id));
-        self.catalog.level >= PARTS_LEVEL && item.is_some_and(|item| !item.has_progress())
+        self.catalog.level.has(Feature::Parts) && item.is_some_and(|item| !item.has_progress())
     }
 
     /// The trees that a table should have: its rows, its other keys, and the indexes and foreign keys

@@ -1,10 +1,9 @@
 //! Catalog operations that change the rules of tables; see [`catalog::rules`].
 
-use crate::lock::TABLE_LOCKS_LEVEL;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use repr::GlobalId;
+use repr::{Feature, GlobalId};
 
 use super::State;
 use super::ddl::Ids;
@@ -47,7 +46,7 @@ impl State {
         // Writers keep a constraint before it is validated, so VALIDATE CONSTRAINT need not wait
         // for them.
         let is_kept = |(old, new): (&Rule, &Rule)| old == new || old.validated() == *new;
-        if self.catalog.level >= TABLE_LOCKS_LEVEL
+        if self.catalog.level.has(Feature::TableLocks)
             && self.table(table).is_some()
             && before.len() == rules.len()
             && before.iter().zip(rules).all(is_kept)
@@ -61,7 +60,7 @@ impl State {
         let mut concerned: BTreeSet<GlobalId> = keys.map(|key| key.references).collect();
         // The writers of a table do not depend on its indexes, so CREATE INDEX need not wait for
         // them.
-        let spares_writers = self.catalog.level >= TABLE_LOCKS_LEVEL
+        let spares_writers = self.catalog.level.has(Feature::TableLocks)
             && self.table(table).is_some()
             && changed.clone().all(|rule| rule.index().is_some());
         concerned.extend((!spares_writers).then_some(table));

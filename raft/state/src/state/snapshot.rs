@@ -34,7 +34,7 @@ use catalog::temporary::Temporary;
 use catalog::types::UserType;
 use catalog::{Catalog, Item, Items, Retention, Subject};
 use imbl::OrdMap;
-use repr::{ClusterId, Diff, GlobalId, Level, NodeId, Row, ShardId, Timestamp};
+use repr::{ClusterId, Diff, Feature, GlobalId, Level, NodeId, Row, ShardId, Timestamp};
 use rows::RowsFrame;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -243,7 +243,7 @@ impl State {
             out,
             hasher: Xxh3::new(),
             buffer: vec![],
-            splits_rows: self.catalog.level >= Level(1),
+            splits_rows: self.catalog.level.has(Feature::LargeCommands),
         };
         frames.put(&Frame::Header(Box::new(self.header())))?;
         self.write_items(&mut frames)?;

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use repr::{Diff, Level, ShardId};
+use repr::{Diff, Feature, Level, ShardId};
 use table_engine::shard::{Batch, KeySpace, MergeDone, MergeJob, Shard};
 
 use super::sessions::{Admission, Sessions};
@@ -224,7 +224,7 @@ impl Stages {
             Ok(progress) => progress,
             Err(outcome) => return outcome,
         };
-        let allowance = if level >= Level(1) {
+        let allowance = if level.has(Feature::LargeCommands) {
             writes
                 .iter()
                 .map(|write| truncated_bytes(write, shards))

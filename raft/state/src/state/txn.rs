@@ -7,11 +7,10 @@ use super::locks::TableChanges;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use repr::{Diff, Level, RowRef, ShardId, Timestamp};
+use repr::{Diff, Feature, Level, RowRef, ShardId, Timestamp};
 use table_engine::shard::ROW_OVERHEAD_BYTES;
 use table_engine::shard::{BATCH_BYTES_MAX, Batch, Entry, KeyList, Shard, consolidate, row_hash};
 
-use super::PARTS_LEVEL;
 use super::apply::Effects;
 use super::sessions::Admission;
 use super::stage::StagedShard;
@@ -405,7 +404,7 @@ impl State {
     fn check_size(&self, prepared: &[Prepared]) -> Result<(), Outcome> {
         let grows = |p: &Prepared| p.sums.bytes + p.sums.rows * i128::from(ROW_OVERHEAD_BYTES);
         let growth: i128 = prepared.iter().map(grows).sum();
-        let limit_bytes = if self.catalog.level < PARTS_LEVEL {
+        let limit_bytes = if !self.catalog.level.has(Feature::Parts) {
             STORED_BYTES_MAX
         } else {
             COUNTED_BYTES_MAX
@@ -524,7 +523,7 @@ fn invalid(reason: impl Into<String>) -> Outcome {
 /// Whether a table can be truncated and filled with `new_bytes` of rows without reading the rows
 /// that it contains. Below feature level 1, the total size of the old and new rows is limited.
 fn may_clear(shard: &Shard, new_bytes: u64, level: Level) -> bool {
-    level >= Level(1) || shard.bytes + new_bytes <= BATCH_BYTES_MAX as u64
+    level.has(Feature::LargeCommands) || shard.bytes + new_bytes <= BATCH_BYTES_MAX as u64
 }
 
 fn clears(shard: &Shard, writes: &Writes<'_>, level: Level) -> bool {
@@ -602,7 +601,7 @@ fn prepare_rows(
     }
     // From feature level 1 on, staged updates may be larger, and a node that restored them from a
     // snapshot may have to check them here.
-    if rules.level < Level(1) && bytes_of(&entries) > BATCH_BYTES_MAX {
+    if !rules.level.has(Feature::LargeCommands) && bytes_of(&entries) > BATCH_BYTES_MAX {
         return Err(Outcome::TooLarge {
             limit_bytes: BATCH_BYTES_MAX as u64,
         });

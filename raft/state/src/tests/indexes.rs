@@ -70,7 +70,11 @@ fn with_indexes(level: Level) -> State {
     };
     let items = [tagged, on(GIN, "b", 1), on(PARTIAL, "a", 0)];
     let mut rules = vec![Rule::of_index(GIN, Attribute::Method("gin".into()))];
-    rules.extend((level >= Level(3)).then(|| Rule::of_index(PARTIAL, below_five())));
+    rules.extend(
+        level
+            .has(repr::Feature::SparseTrees)
+            .then(|| Rule::of_index(PARTIAL, below_five())),
+    );
     let version = state.catalog().version;
     commit(&mut state, |txn| {
         txn.checks = vec![Check::CatalogUnchanged { version }];

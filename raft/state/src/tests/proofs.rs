@@ -8,14 +8,13 @@ use std::sync::Arc;
 
 use catalog::predicate::{Comparison, Operator, Predicate};
 use parts::{Compaction, MemoryStore, Part, Run, Store};
-use repr::{Datum, Diff, NodeId, Row, ShardId, Timestamp};
+use repr::{Datum, Diff, Feature, NodeId, Row, ShardId, Timestamp};
 use table_engine::shard::Shard;
 use table_engine::shard::TreeKey;
 use table_engine::table::TableIndex;
 
 use super::build::*;
 use crate::command::{Check, Holders, Load, PartOp, Write};
-use crate::state::PARTS_LEVEL;
 use crate::{Command, NodeOp, Outcome, State, Txn};
 
 const TABLES: [ShardId; 2] = [ShardId(16384), ShardId(16400)];
@@ -74,7 +73,7 @@ impl Twins {
         for command in [
             admit(node, "a", None, 0),
             Command::Node(started),
-            Command::Level(PARTS_LEVEL),
+            Command::Level(Feature::Parts.level()),
         ] {
             state.apply(state.applied() + 1, &command);
         }

@@ -4,12 +4,9 @@ use std::sync::Arc;
 
 use catalog::{Catalog, ItemKind};
 use plan::ComputedIndex;
-use repr::{GlobalId, Level, SqlType};
+use repr::{Feature, GlobalId, SqlType};
 
 use crate::shard::{Layout, TreeKey};
-
-/// From this feature level on, trees can be computed or inverted.
-pub const SPARSE_TREES_LEVEL: Level = Level(3);
 
 /// A way to find the rows of a table.
 #[derive(Clone, Debug, PartialEq)]
@@ -50,7 +47,7 @@ impl TableIndex {
         if !computed.is_empty() {
             return computed;
         }
-        let is_gin = catalog.level >= SPARSE_TREES_LEVEL && catalog.rules.is_gin(index.on, id);
+        let is_gin = catalog.level.has(Feature::SparseTrees) && catalog.rules.is_gin(index.on, id);
         let is_inverted = |column: &usize| {
             let ty = table.columns.get(*column).map(|column| &column.ty);
             is_gin && matches!(ty, Some(SqlType::Jsonb | SqlType::Array(_)))

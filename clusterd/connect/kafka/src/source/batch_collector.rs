@@ -9,7 +9,7 @@ use std::mem;
 use connect::{Failure, FailureKind, TableId};
 use formats::{Decoded, Decoder, Registered};
 use host::{BoxFuture, Clock};
-use repr::{Datum, Level, PgTimestamp, Row};
+use repr::{Datum, Feature, Level, PgTimestamp, Row};
 
 use super::compaction::{Compaction, OffsetGap};
 use super::topic::Gap;
@@ -200,7 +200,7 @@ impl<'a> BatchCollector<'a> {
             }
         }
         let mut position = self.position.clone();
-        if self.level < Level(2) {
+        if !self.level.has(Feature::CompactedTopicLag) {
             position.current_as_of_ms.clear();
         }
         let batch = Batch {

@@ -15,14 +15,14 @@ use catalog::lock_mode::RowLockMode;
 use optimizer::optimize::{SelectExec, SelectPath, row_by_row};
 use plan::Finishing;
 use planner::statement::is_session_relation;
-use repr::{GlobalId, Row, ShardId};
+use repr::{Feature, GlobalId, Row, ShardId};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::params::Params;
 use session::transaction::Transaction;
 use session::transaction::reads::{Read, Reads, RepeatableQuery, UncheckedRead};
 use session::transaction::row_access::{CoveredBy, RowAccess};
-use state::lock::{LockObject, TABLE_LOCKS_LEVEL};
+use state::lock::LockObject;
 use std::collections::BTreeSet;
 
 /// A transaction keeps at most this many queries for repeating them.
@@ -99,7 +99,7 @@ impl<'a> LockingQuery<'a> {
         };
         // Below level 3, the log keeps others from changing any column of such a row.
         if !(shares_keys && matches!(recording, Recording::Existence | Recording::Repeatable))
-            && catalog.level >= TABLE_LOCKS_LEVEL
+            && catalog.level.has(Feature::TableLocks)
         {
             tables
                 .iter_mut()
@@ -177,7 +177,7 @@ fn uses_only_key(catalog: &Catalog, exec: &SelectExec, table: &Table<'_>) -> boo
     let constraint = catalog
         .item(table.of.table)
         .and_then(|item| catalog::item::keys_of(item).get(key.space as usize));
-    catalog.level >= TABLE_LOCKS_LEVEL
+    catalog.level.has(Feature::TableLocks)
         && constraint.is_some_and(|key| {
             mfp.demand()
                 .iter()

@@ -12,7 +12,7 @@ use planner::Plan;
 use protocol::monitoring::{MonitorCall, ViewStorageReport};
 use protocol::operators::OperatorFigures;
 use repr::error::Result;
-use repr::{ReplicaId, SqlError, Timestamp};
+use repr::{Feature, ReplicaId, SqlError, Timestamp};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::monitoring::reports::collect;
@@ -103,7 +103,7 @@ async fn of_object(
         text += "It is still being built.\n";
     }
     text += &summary(catalog, replica, &report.workers, options);
-    if options.summary && catalog.level >= repr::Level(3) {
+    if options.summary && catalog.level.has(Feature::Checkpoints) {
         let all = collect::<ViewStorageReport>(attempt.adapter, MonitorCall::ViewStorage).await;
         let own = all
             .iter()

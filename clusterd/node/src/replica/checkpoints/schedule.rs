@@ -11,7 +11,7 @@ use compute::{CheckpointMember, ReplicaHandle};
 use host::Instant;
 use host::metrics::{IntCounter, IntGauge, counter, gauge};
 use protocol::checkpoints::CheckpointId;
-use repr::{GlobalId, Level, Timestamp};
+use repr::{Feature, GlobalId, Timestamp};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -80,7 +80,7 @@ impl CheckpointSchedule {
         let (env, store) = (Arc::clone(&self.env), Arc::clone(&self.store));
         let report = async |mut holds: BTreeMap<GlobalId, Timestamp>| {
             holds.extend(store.holds());
-            if env.storage().view().catalog().level >= Level(3) {
+            if env.has_feature(Feature::Checkpoints) {
                 sessions.report_checkpoints(holds.into_iter().collect());
             }
             env.host().clock.sleep(REPORT_EVERY).await;

@@ -8,7 +8,7 @@ use host::metrics::{IntCounter, counter};
 use parking_lot::Mutex;
 use parts::Store;
 use protocol::checkpoints::CheckpointId;
-use repr::{GlobalId, NodeId, ReplicaId, SqlError, Timestamp};
+use repr::{Feature, GlobalId, NodeId, ReplicaId, SqlError, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -85,7 +85,7 @@ impl CheckpointStore {
     /// Whether new checkpoints may be written or copied.
     pub fn accepts_new(&self) -> bool {
         !self.interval.is_zero()
-            && self.env.storage().view().catalog().level >= repr::Level(3)
+            && self.env.has_feature(Feature::Checkpoints)
             && self.files.has_room()
     }
 

@@ -1,7 +1,7 @@
 //! How far sequences have come, as users see it. ENV's state has only the end of the last
 //! reservation; the node that holds it knows which number was given out last.
 
-use super::{ORDERED_SINCE, Sequences};
+use super::Sequences;
 use bytes::Bytes;
 use catalog::SequencePosition;
 use host::BoxFuture;
@@ -9,7 +9,7 @@ use host::Instant;
 use mesh::{Message, Refusal, Request};
 use protocol::sequences::{RangesCall, RangesReport};
 use protocol::{Kind, Lane};
-use repr::GlobalId;
+use repr::{Feature, GlobalId};
 use state::state::SequenceValue;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -82,7 +82,7 @@ impl Sequences {
 
     async fn request_report(&self, call: RangesCall) -> Option<RangesReport> {
         let env = &self.env;
-        if env.storage().view().catalog().level < ORDERED_SINCE {
+        if !env.has_feature(Feature::OrderedSequences) {
             return None;
         }
         let leader = env.leader().filter(|leader| *leader != env.node())?;

@@ -10,14 +10,12 @@ use crate::transform::scalars::{case, or_null, place};
 use plan::{Mir, ScalarExpr, TableFunc};
 use planner::mir::boxed;
 use planner::mir::expr::{self, filtered};
-use repr::{ColumnType, Level, SqlError, SqlType, Timestamp};
+use repr::{ColumnType, Feature, Level, SqlError, SqlType, Timestamp};
 
 /// Boundaries of one operator (54001 beyond). All comparisons are evaluated again for each.
 const BOUNDARIES_MAX: usize = 256;
 /// Choices between times that are taken apart. Those in one comparison multiply.
 const CHOICES_MAX: usize = 1024;
-/// The level from which on all nodes know [`TableFunc::Periods`].
-const PERIODS_SINCE: Level = Level(3);
 
 /// What happens if a value of the row fails while its boundaries are computed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,7 +60,7 @@ impl BoundarySearch {
         };
         let width = arity + self.found.len();
         let boundaries = (arity..width).map(ScalarExpr::Column).collect();
-        let periods = if self.level < PERIODS_SINCE {
+        let periods = if !self.level.has(Feature::TemporalPeriods) {
             periods_at_level_2(input, boundaries)
         } else {
             Mir::FlatMap {

@@ -14,7 +14,7 @@ use catalog::webhook::{BodyFormat, Check, Variable, VariableValue, Webhook, time
 use catalog::{Catalog, Column, ItemKind, Origin, Source};
 use plan::ScalarExpr;
 use plan::scalar::Unmaterializable;
-use repr::{ColumnType, Level, Notice, RelationDesc, ShardId, SqlError, SqlState, SqlType};
+use repr::{ColumnType, Feature, Notice, RelationDesc, ShardId, SqlError, SqlState, SqlType};
 use std::collections::BTreeSet;
 use syntax::ast::{CheckValue, CheckVariable, ObjectKind, WebhookClauses};
 use syntax::name::{Name, quote};
@@ -26,7 +26,7 @@ pub(super) fn webhook(
     clauses: &WebhookClauses,
 ) -> Result<Plan, SqlError> {
     check_header_names(clauses)?;
-    if clauses.timestamp.is_some() && session.catalog.level < Level(3) {
+    if clauses.timestamp.is_some() && !session.catalog.level.has(Feature::WebhookTimestamps) {
         return Err(SqlError::needs_upgrade("INCLUDE TIMESTAMP of a webhook"));
     }
     let check = clauses.check.as_ref();

@@ -15,7 +15,7 @@ use catalog::lock_mode::LockMode;
 use catalog::rules::{GeneratedColumn, Rule};
 use catalog::{Column, IndexKey, Item, ItemKind, KeyConstraint, KeyConstraintKind};
 use plan::ScalarExpr;
-use repr::{Level, SqlError, SqlState, SqlType};
+use repr::{Feature, SqlError, SqlState, SqlType};
 use std::sync::Arc;
 use syntax::ast::CreateIndex;
 use syntax::error::unsupported_feature;
@@ -56,7 +56,7 @@ pub(crate) fn create_unique_index(
         columns.push(draft.hide(expr.typ(&types).ty, key.sql.clone())?);
     }
     if let Some(predicate) = &create.predicate {
-        if !create.nulls_distinct && session.catalog.level < Level(2) {
+        if !create.nulls_distinct && !session.catalog.level.has(Feature::PartialNullsNotDistinct) {
             return Err(SqlError::needs_upgrade(
                 "NULLS NOT DISTINCT with a WHERE clause",
             ));

@@ -12,7 +12,7 @@ use crate::statement::ddl::temporary::are_temporary;
 use crate::statement::ddl::view::independent_text;
 use catalog::Subject;
 use catalog::functions::{BodyForm, Mode, Options, Parameter, TypeRef, UserFunction};
-use repr::{GlobalId, Level, SqlError, SqlState, SqlType};
+use repr::{Feature, GlobalId, SqlError, SqlState, SqlType};
 use std::sync::Arc;
 use syntax::ast::{CreateFunction, FunctionParameter};
 use syntax::error::unsupported_feature;
@@ -29,7 +29,7 @@ pub(super) fn create(
     create: &CreateFunction,
 ) -> Result<FunctionPlan, SqlError> {
     let (session, catalog) = (scx.session, scx.session.catalog);
-    if catalog.level < Level(2) {
+    if !catalog.level.has(Feature::SqlFunctions) {
         return Err(SqlError::needs_upgrade("CREATE FUNCTION"));
     }
     let (name, guard) = (Name::new(&create.name)?, session.guard()?);

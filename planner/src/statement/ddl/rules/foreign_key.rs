@@ -8,7 +8,7 @@ use crate::statement::ddl::rules::check_rules_known;
 use crate::types::cast::{CastContext, cast_context, is_string};
 use catalog::rules::{Action, Deferral, ForeignKey};
 use catalog::{Catalog, Column, Item, ItemKind, KeyConstraint, Table};
-use repr::{GlobalId, Level, SqlError, SqlState, SqlType};
+use repr::{Feature, GlobalId, Level, SqlError, SqlState, SqlType};
 use syntax::ast::position;
 use syntax::ast::sql::{
     ConstraintCharacteristics, ConstraintReferenceMatchKind, DeferrableInitial,
@@ -283,7 +283,7 @@ pub(crate) fn check_types(
         || is_integer(from) && matches!(to, SqlType::Numeric(_))
     {
         // Older releases would not find all rows that refer to a key.
-        return if level < Level(2) {
+        return if !level.has(Feature::MixedTypeForeignKeys) {
             Err(SqlError::needs_upgrade("a foreign key between these types"))
         } else {
             Ok(())

@@ -18,7 +18,7 @@ use catalog::rules::Rule;
 use catalog::{Catalog, Item, ItemKind};
 use plan::ScalarExpr;
 use plan::scalar::EvalCtx;
-use repr::{Row, RowArena, SqlError, SqlState, SqlType};
+use repr::{Feature, Row, RowArena, SqlError, SqlState, SqlType};
 use syntax::error::unsupported_feature;
 
 /// The rules for new rows of one table, planned. Expressions are over the columns of the table.
@@ -163,7 +163,7 @@ impl RowRules {
                             let mut value = lower_scalar(value, &desc.types)?;
                             if let Some(sql) =
                                 predicate_of_hidden(catalog.rules.of(table.id), table, rule.column)
-                                && catalog.level >= repr::Level(3)
+                                && catalog.level.has(Feature::PartialIndexConditions)
                             {
                                 let predicate =
                                     boolean(planner, &syntax::parse::parse_expr(sql)?, &scope)?;

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use catalog::lock_mode::RowLockMode;
 use catalog::session::Session;
-use repr::{Diff, Row, RowRef, ShardId};
+use repr::{Diff, Feature, Row, RowRef, ShardId};
 
 use crate::command::{CatalogOp, Outcome, Txn};
-use crate::lock::{LockObject, LockRequest, LockTarget, TABLE_LOCKS_LEVEL};
+use crate::lock::{LockObject, LockRequest, LockTarget};
 use crate::state::State;
 use crate::state::locks::TableChanges;
 use crate::state::prove::read_check;
@@ -37,7 +37,7 @@ impl State {
             session,
             shard,
             changes,
-            self.catalog.level >= TABLE_LOCKS_LEVEL,
+            self.catalog.level.has(Feature::TableLocks),
         )
     }
 
@@ -55,7 +55,7 @@ impl State {
             session,
             table,
             changes,
-            self.catalog.level >= TABLE_LOCKS_LEVEL,
+            self.catalog.level.has(Feature::TableLocks),
         );
         if found.is_empty() {
             Ok(())

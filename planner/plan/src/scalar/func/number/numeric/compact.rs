@@ -8,7 +8,7 @@ use super::factorial;
 use crate::effort::effort;
 use crate::scalar::func::{EvalResult, FuncDef};
 use repr::numeric::Precision;
-use repr::{Datum, Decimal, Level, Numeric, NumericError};
+use repr::{Datum, Decimal, Feature, Numeric, NumericError};
 
 pub(crate) static TABLE: &[FuncDef] = &[
     FuncDef::fallible("numeric_add", |_, _, a, _| {
@@ -100,7 +100,7 @@ fn digits(a: &[Datum<'_>]) -> i32 {
 
 /// The value, unless it is or holds a numeric of more than 38 digits.
 pub(crate) fn without_large(datum: Datum<'_>) -> EvalResult<'_> {
-    if datum.level() <= Level(0) {
+    if datum.level() < Feature::LargeNumerics.level() {
         Ok(datum)
     } else {
         Err(NumericError::Overflow.into())
