@@ -2,8 +2,8 @@
 //! program, in one run.
 
 mod client;
-mod load;
-mod servers;
+pub mod load;
+pub mod servers;
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -62,7 +62,7 @@ pub async fn run(options: &Options) -> Result<()> {
 }
 
 async fn throughput(options: &Options, dir: &std::path::Path, goals: &mut Goals) -> Result<()> {
-    let etcd = EtcdServers::start(dir).await?;
+    let etcd = EtcdServers::start(dir, None).await?;
     let mesh = Mesh::form(&options.binary, &dir.join("clusterd"), 3).await?;
     let sides = [
         (
@@ -153,7 +153,7 @@ async fn gaps(options: &Options, dir: &std::path::Path, goals: &mut Goals) -> Re
         let below = dir.join(format!("gap-{round}"));
         std::fs::create_dir_all(&below)?;
         {
-            let mut etcd = EtcdServers::start(&below).await?;
+            let mut etcd = EtcdServers::start(&below, None).await?;
             let leader = etcd.leader()?;
             let others = (0..3).filter(|place| *place != leader);
             let side = Side::Etcd(others.map(|place| etcd.nodes[place].client).collect());

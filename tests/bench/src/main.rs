@@ -21,6 +21,7 @@ mod live;
 mod measure;
 mod memory;
 mod mesh;
+mod network;
 mod nexmark;
 mod oltp;
 mod one_shot;
@@ -79,6 +80,8 @@ enum Command {
     /// Durable writes, linearizable reads and the gap after a leader's death, beside etcd 3.4;
     /// three nodes each.
     Etcd(etcd::Options),
+    /// Three nodes on links with delay, loss and limited bandwidth, beside etcd 3.4. Needs root.
+    Network(network::Options),
     /// Reads and writes beside a view that needs more memory than there is.
     Careless(careless::Options),
     /// Small steady work for an hour: memory, open files and disk must not grow.
@@ -133,6 +136,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Recovery(options) => recovery::run(&options).await,
         Command::Busy(options) => busy::run(&options).await,
         Command::Etcd(options) => etcd::run(&options).await,
+        Command::Network(options) => network::run(&options).await,
         Command::Careless(options) => careless::run(&options).await,
         Command::Steady(options) => steady::run(&options).await,
         Command::Mesh(options) => mesh::run(&options).await,

@@ -37,10 +37,10 @@ pub struct Options {
 }
 
 /// The transactions of one run.
-struct TransactionTotals {
-    per_second: f64,
+pub struct TransactionTotals {
+    pub per_second: f64,
     committed: f64,
-    failed: f64,
+    pub failed: f64,
 }
 
 pub async fn run(options: &Options) -> Result<()> {
@@ -76,7 +76,7 @@ fn compare_pgbench(pair: &mut Pair, options: &Options) -> Result<()> {
         for clients in ["16", "64"] {
             let what = format!("pgbench, scale {scale}, {clients} clients");
             let (failed, _) = compare(pair, options, &what, |target| {
-                run_pgbench(&program, target, clients, options)
+                run_pgbench(&program, target, clients, options.seconds)
             })?;
             pair.goals.at_most(&what, failed, 0.0, " failed");
         }
@@ -179,7 +179,7 @@ async fn through_balancer(pair: &mut Pair, options: &Options) -> Result<()> {
         pgbench(&pair.pgbench, &target, &["-i", "-q", "-s", scale])?;
         for clients in ["16", "64"] {
             let what = format!("pgbench over three nodes, scale {scale}, {clients} clients");
-            let counts = run_pgbench(&pair.pgbench, &target, clients, options)?;
+            let counts = run_pgbench(&pair.pgbench, &target, clients, options.seconds)?;
             let goal = pair.goals.at_most(&what, counts.failed, 0.0, " failed");
             println!(
                 "| {what} | | | {} | | {goal} | {} | |",
@@ -203,16 +203,16 @@ async fn balance(listener: TcpListener, nodes: Vec<Target>) -> Result<()> {
     Ok(())
 }
 
-fn run_pgbench(
+pub fn run_pgbench(
     program: &Path,
     target: &Target,
     clients: &str,
-    options: &Options,
+    seconds: u64,
 ) -> Result<TransactionTotals> {
     let text = pgbench(
         program,
         target,
-        &["-c", clients, "-j", "2", "-T", &options.seconds.to_string()],
+        &["-c", clients, "-j", "2", "-T", &seconds.to_string()],
     )?;
     Ok(TransactionTotals {
         per_second: figure(&text, "tps =")?,
@@ -221,7 +221,7 @@ fn run_pgbench(
     })
 }
 
-fn pgbench(program: &Path, target: &Target, arguments: &[&str]) -> Result<String> {
+pub fn pgbench(program: &Path, target: &Target, arguments: &[&str]) -> Result<String> {
     let mut command = Command::new(program);
     command.args([
         "-h",

@@ -1,4 +1,4 @@
-//! Three etcd processes on loopback with their default time-outs, fsync on.
+//! Three etcd processes with their default time-outs, fsync on.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -6,11 +6,15 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use harness::mesh::namespaces::Namespaces;
 use harness::server::free_addr;
 
 use super::client::EtcdClient;
 
 const READY_WITHIN: Duration = Duration::from_secs(30);
+/// The ports of a process that has a network namespace.
+const CLIENT_PORT: u16 = 2379;
+const PEER_PORT: u16 = 2380;
 
 pub struct EtcdNode {
     pub client: SocketAddr,
@@ -23,9 +27,12 @@ pub struct EtcdServers {
 }
 
 impl EtcdServers {
-    pub async fn start(dir: &Path) -> Result<EtcdServers> {
-        let addrs: Vec<(SocketAddr, SocketAddr)> =
-            (0..3).map(|_| (free_addr(), free_addr())).collect();
+    /// Starts one process in each of the namespaces, or else all on loopback.
+    pub async fn start(dir: &Path, namespaces: Option<&Namespaces>) -> Result<EtcdServers> {
+        let addr = |place, port| namespaces.map_or_else(free_addr, |all| all.addr(place, port));
+        let addrs: Vec<(SocketAddr, SocketAddr)> = (0..3)
+            .map(|place| (addr(place, CLIENT_PORT), addr(place, PEER_PORT)))
+            .collect();
         let members: Vec<String> = addrs
             .iter()
             .enumerate()
@@ -33,7 +40,11 @@ impl EtcdServers {
             .collect();
         let start = |(i, (client, peer)): (usize, &(SocketAddr, SocketAddr))| {
             let (client_url, peer_url) = (format!("http://{client}"), format!("http://{peer}"));
-            let process = Command::new("etcd")
+            let mut words = namespaces.map_or(vec![], |all| all.wrapper(i));
+            words.push("etcd".to_owned());
+            let process = Command::new(&words[0])
+                .args(&words[1..])
+                .env("NO_PROXY", "*")
                 .args(["--name", &format!("n{i}")])
                 .arg("--data-dir")
                 .arg(dir.join(format!("etcd-{i}")))
@@ -71,7 +82,11 @@ impl EtcdServers {
                 };
                 match tokio::time::timeout(Duration::from_secs(1), put).await {
                     Ok(Ok(())) => break,
-                    Ok(Err(error)) if Instant::now() > deadline => return Err(error),
+                    Ok(Err(error)) if Instant::now() > deadline => {
+                        return Err(
+                            error.context("etcd does not answer; Debian's package is etcd-server")
+                        );
+                    }
                     Err(_) if Instant::now() > deadline => bail!("etcd did not become ready"),
                     Ok(Err(_)) | Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
                 }
@@ -89,6 +104,7 @@ impl EtcdServers {
         let endpoints: Vec<String> = self.nodes.iter().map(|n| n.client.to_string()).collect();
         let output = Command::new("etcdctl")
             .env("ETCDCTL_API", "3")
+            .env("NO_PROXY", "*")
             .args(["--endpoints", &endpoints.join(","), "endpoint", "status"])
             .args(["-w", "json"])
             .output()
