@@ -4,6 +4,7 @@
 //! comes, or at the end as one history. Between faults every node must answer again; at the end
 //! every node must show all that was acknowledged, and hold nothing for statements that have ended.
 
+mod conditions;
 mod nemesis;
 
 use std::path::{Path, PathBuf};
@@ -26,6 +27,7 @@ use crate::release::LevelOption;
 use crate::workloads::client::{Policy, Shared};
 use crate::workloads::sockets;
 use crate::workloads::{Workload, Workloads};
+use conditions::Conditions;
 use nemesis::{Field, Nemesis, processes};
 
 /// Pause between two faults.
@@ -66,6 +68,12 @@ pub struct Options {
     /// Kinds of faults, separated by commas; all that suit the replicas if not given.
     #[arg(long, value_delimiter = ',')]
     nemesis: Vec<Nemesis>,
+    /// Adds slow links and slow or hanging syncs to the default kinds of faults.
+    #[arg(long, conflicts_with_all = ["nemesis", "peace"])]
+    slow_faults: bool,
+    /// The duration of each of those faults.
+    #[arg(long, default_value_t = 8)]
+    slow_seconds: u64,
     /// Where the nodes run, and so what cuts them off from each other.
     #[arg(long, value_enum, default_value_t = Network::Loopback)]
     network: Network,
@@ -95,6 +103,8 @@ pub struct Options {
     seed: Option<u64>,
     #[command(flatten)]
     parts: Parts,
+    #[command(flatten)]
+    conditions: Conditions,
 }
 
 impl Options {
@@ -110,8 +120,14 @@ impl Options {
             return self.nemesis.clone();
         }
         let all = Nemesis::value_variants().iter().copied();
-        all.filter(|kind| kind.is_default(self.processes.is_some()))
+        let is_added = |kind: &Nemesis| self.slow_faults && kind.is_slowness();
+        all.filter(|kind| kind.is_default(self.processes.is_some()) || is_added(kind))
             .collect()
+    }
+
+    /// Whether the run checks the progress of the nodes, for which it needs the tables of `bank`.
+    fn checks_progress(&self) -> bool {
+        !self.peace || self.conditions.is_slow()
     }
 
     fn workloads(&self, level: FeatureLevel) -> Vec<Workload> {
@@ -121,7 +137,7 @@ impl Options {
             chosen.retain(|workload| *workload != Workload::Views || self.processes.is_some());
             chosen
                 .retain(|workload| *workload != Workload::Sockets || level != FeatureLevel::Below3);
-        } else if !self.peace {
+        } else if self.checks_progress() {
             chosen.push(Workload::Bank);
         }
         chosen
@@ -154,6 +170,11 @@ pub async fn run(options: &Options) -> Result<()> {
         options.nodes() >= processes::REPLICAS * options.processes.unwrap_or(1),
         "too few nodes for two replicas"
     );
+    ensure!(
+        !options.conditions.hangs_syncs()
+            || !options.kinds().into_iter().any(Nemesis::delays_syncs),
+        "--sync-hang-ms cannot be combined with faults that delay syncs"
+    );
     options
         .out
         .as_deref()
@@ -185,10 +206,17 @@ pub async fn run(options: &Options) -> Result<()> {
 async fn form(options: &Options, dir: &Path) -> Result<Mesh, MeshError> {
     let (binary, nodes) = (&options.binary, options.nodes());
     let change = |launch| options.parts.launch(launch, TAIL_BYTES);
+    let is_slow =
+        options.conditions.is_slow() || options.kinds().into_iter().any(Nemesis::is_slowness);
+    let link = is_slow.then(conditions::ordinary_link).transpose()?;
+    let on_loopback = async || match link {
+        Some(link) => Mesh::form_over(binary, dir, nodes, link, change).await,
+        None => Mesh::form_with(binary, dir, nodes, change).await,
+    };
     let formed = match options.network {
-        Network::Loopback => return Mesh::form_with(binary, dir, nodes, change).await,
+        Network::Loopback => return on_loopback().await,
         Network::Namespaces | Network::TryNamespaces => {
-            Mesh::form_in_namespaces(binary, dir, nodes, None, change).await
+            Mesh::form_in_namespaces(binary, dir, nodes, link, change).await
         }
     };
     match formed {
@@ -197,7 +225,7 @@ async fn form(options: &Options, dir: &Path) -> Result<Mesh, MeshError> {
             println!(
                 "{line}\nNOT RUN IN NETWORK NAMESPACES, NO PACKET IS DROPPED BY THE KERNEL: {why}\nThe nodes run on loopback, and the fault wrapper cuts.\n{line}"
             );
-            Mesh::form_with(binary, dir, nodes, change).await
+            on_loopback().await
         }
         formed => formed,
     }
@@ -229,9 +257,10 @@ async fn clients_and_faults(
         .collect::<Result<Vec<_>>>()?;
     workloads.set_up(&nodes).await?;
     let shared = Shared::new(workloads.recorder(&nodes), nodes, Policy::OWN_NODES, level);
+    let _hangs = options.conditions.start(mesh)?;
     let clients = workloads.start(&shared, options.clients);
     let faults = faults(options, mesh, &shared, dir, &mut rng).await;
-    if faults.is_ok() && !options.peace {
+    if faults.is_ok() && options.checks_progress() {
         workloads.wait_for_progress(&shared, PROGRESS_WITHIN).await;
     }
     workloads.stop(&shared, clients).await?;
@@ -296,7 +325,7 @@ async fn faults(
 ) -> Result<()> {
     let time = Duration::from_secs(options.seconds);
     let begun = Instant::now();
-    if options.peace {
+    if !options.checks_progress() {
         tokio::time::sleep(time).await;
         return Ok(());
     }
@@ -309,13 +338,21 @@ async fn faults(
         mesh,
         shared: Arc::clone(shared),
         rng: StdRng::seed_from_u64(rng.random()),
-        recover_max: Duration::from_millis(options.recover_ms_max),
+        recover_max: Duration::from_millis(options.recover_ms_max)
+            + options.conditions.allowance()?,
+        conditions: options.conditions,
+        slow_time: Duration::from_secs(options.slow_seconds),
         pulses: 0,
         time_divisor: if options.brief { 4 } else { 1 },
         processes: options.processes,
         other_build,
         views_may_stall: false,
     };
+    if options.peace {
+        let longest = field.keep_going(&field.all(), time, Duration::ZERO).await?;
+        println!("all nodes went on within {longest}");
+        return Ok(());
+    }
     let (mut faults, mut turns, mut turn) = (0, 0_usize, Vec::new());
     while options
         .faults

@@ -4,6 +4,7 @@
 mod clocks;
 pub mod processes;
 pub mod set_back;
+mod slowness;
 mod wipe;
 
 use std::path::PathBuf;
@@ -19,6 +20,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
+use super::conditions::{Conditions, Scope};
 use crate::release::{begin_stale, has_strict_serializable};
 use crate::workloads::client::Shared;
 
@@ -82,6 +84,21 @@ pub enum Nemesis {
     Resize,
     /// With --processes: all nodes change to another build, replica by replica.
     Upgrade,
+    /// The links of one node, one link, or one direction of it: a delay, and at random jitter, loss,
+    /// reordering and limited bandwidth.
+    SlowLink,
+    /// The same for all links.
+    SlowNetwork,
+    /// All round trips jump to 400 ms, and back.
+    DelayJump,
+    /// The syncs of one node, or of all, take up to 150 ms longer.
+    SlowSyncs,
+    /// The syncs of ENV's leader hang.
+    HangEnv,
+    /// The syncs of the CLUSTER's leader hang.
+    HangCluster,
+    /// The syncs of any node hang.
+    HangAny,
 }
 
 impl Nemesis {
@@ -107,7 +124,30 @@ impl Nemesis {
             | Nemesis::ClockCluster
             | Nemesis::ClockAny => !has_processes,
             Nemesis::Resize | Nemesis::Upgrade => has_processes,
+            Nemesis::SlowLink
+            | Nemesis::SlowNetwork
+            | Nemesis::DelayJump
+            | Nemesis::SlowSyncs
+            | Nemesis::HangEnv
+            | Nemesis::HangCluster
+            | Nemesis::HangAny => false,
         }
+    }
+
+    /// Whether it slows down links or syncs.
+    pub fn is_slowness(self) -> bool {
+        self.delays_syncs()
+            || matches!(
+                self,
+                Nemesis::SlowLink | Nemesis::SlowNetwork | Nemesis::DelayJump
+            )
+    }
+
+    pub fn delays_syncs(self) -> bool {
+        matches!(
+            self,
+            Nemesis::SlowSyncs | Nemesis::HangEnv | Nemesis::HangCluster | Nemesis::HangAny
+        )
     }
 }
 
@@ -129,6 +169,9 @@ pub struct Field<'a> {
     pub rng: StdRng,
     /// Within this time nodes with a majority must answer again.
     pub recover_max: Duration,
+    pub conditions: Conditions,
+    /// The duration of a fault that slows down links or syncs.
+    pub slow_time: Duration,
     pub pulses: u64,
     /// Shortens pauses and partitions.
     pub time_divisor: u32,
@@ -160,7 +203,7 @@ impl Field<'_> {
             Nemesis::PauseAny => self.pause(any).await,
             Nemesis::Minority => self.minority(env).await,
             Nemesis::OneWay => {
-                let place = [env, cluster, any][self.rng.random_range(0..3)];
+                let place = self.choose(&[env, cluster, any]);
                 self.one_way(place).await
             }
             Nemesis::Bridge => self.bridge().await,
@@ -174,6 +217,17 @@ impl Field<'_> {
             Nemesis::ClockAny => self.wrong_clock(any).await,
             Nemesis::Resize => self.resize(any).await,
             Nemesis::Upgrade => self.upgrade().await,
+            Nemesis::SlowLink => {
+                let scope = self.choose(&[Scope::Node, Scope::Link, Scope::OneWay]);
+                let place = self.choose(&[env, cluster, any]);
+                self.slow_links(scope, place).await
+            }
+            Nemesis::SlowNetwork => self.slow_links(Scope::All, any).await,
+            Nemesis::DelayJump => self.delay_jump().await,
+            Nemesis::SlowSyncs => self.slow_syncs(any).await,
+            Nemesis::HangEnv => self.hang_syncs(env).await,
+            Nemesis::HangCluster => self.hang_syncs(cluster).await,
+            Nemesis::HangAny => self.hang_syncs(any).await,
         }
     }
 
@@ -195,7 +249,11 @@ impl Field<'_> {
         }
     }
 
-    fn all(&self) -> Vec<usize> {
+    fn choose<T: Clone>(&mut self, choices: &[T]) -> T {
+        choices[self.rng.random_range(0..choices.len())].clone()
+    }
+
+    pub fn all(&self) -> Vec<usize> {
         (0..self.mesh.count()).collect()
     }
 
@@ -206,10 +264,14 @@ impl Field<'_> {
 
     /// Places of ENV's leader and of the CLUSTER's.
     pub async fn leaders(&self) -> Result<(usize, usize)> {
+        self.leaders_seen_by(&self.all()).await
+    }
+
+    async fn leaders_seen_by(&self, places: &[usize]) -> Result<(usize, usize)> {
         let started = Instant::now();
         let mut last = String::new();
         while started.elapsed() < LEADERS_WITHIN {
-            for place in self.all() {
+            for &place in places {
                 let asked = self.mesh.roles(place, Some(VIEW));
                 match tokio::time::timeout(TRY_WITHIN, asked).await {
                     Ok(Ok(roles)) => return self.places(&roles),
@@ -521,7 +583,18 @@ impl Field<'_> {
     /// Waits until each of these nodes has done a write and two strict reads begun after `since`; a
     /// finding if that took too long.
     async fn go_on(&mut self, places: &[usize], since: Instant) -> Result<String> {
-        let limit = self.recover_max.max(READY_WITHIN);
+        Ok(shown(
+            self.go_on_within(places, since, self.recover_max).await?,
+        ))
+    }
+
+    async fn go_on_within(
+        &mut self,
+        places: &[usize],
+        since: Instant,
+        within: Duration,
+    ) -> Result<Duration> {
+        let limit = within.max(READY_WITHIN);
         let mut longest = Duration::ZERO;
         let pulses = places.iter().map(|place| {
             self.pulses += 1;
@@ -536,7 +609,7 @@ impl Field<'_> {
                 bail!("place {place} does not go on at all");
             };
             longest = longest.max(took);
-            if took > self.recover_max {
+            if took > within {
                 let ended = last.unwrap_or_default();
                 self.shared.finding(format!(
                     "place {place} went on only after {}; its last failure: {ended}",
@@ -544,7 +617,7 @@ impl Field<'_> {
                 ));
             }
         }
-        Ok(shown(longest))
+        Ok(longest)
     }
 
     fn names(&self, places: &[usize]) -> String {
