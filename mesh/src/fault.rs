@@ -9,17 +9,19 @@
 //! The effects are those of QUIC: a dropped one-way message vanishes; a dropped part of a call or a
 //! stream is retransmitted, and late; a lasting cut ends both like the loss of a connection. (A cut
 //! that only the other side has set is not noticed here: calls end at their deadline.) Random
-//! delays reorder messages, also between lanes. A stream keeps its order. Messages of a node to
-//! itself have no faults.
+//! delays reorder messages, also between lanes. A stream keeps its order, and the delays of its
+//! frames do not add up. Messages of a node to itself have no faults. The statistics of a link show
+//! this node's rules: their delays lengthen the round trip, and no bytes arrive through a cut.
 
 mod rules;
 mod stream;
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::{BoxFuture, Host};
+use host::{BoxFuture, Host, within};
 use protocol::{Kind, Lane};
 use repr::NodeId;
 
@@ -41,6 +43,8 @@ const SENT_AGAIN_AFTER: Duration = Duration::from_millis(50);
 pub struct FaultTransport {
     inner: Arc<dyn Transport>,
     seam: FaultContext,
+    /// The statistics that were last reported for each link.
+    reported: Mutex<BTreeMap<(NodeId, Lane), LinkStats>>,
 }
 
 /// The context for deciding which faults to inject.
@@ -58,6 +62,7 @@ impl FaultTransport {
         let transport = FaultTransport {
             inner,
             seam: FaultContext { faults, host, me },
+            reported: Mutex::default(),
         };
         // Otherwise the inner transport would answer pings, without any faults.
         let echo = |request: Request| -> BoxFuture<'static, Result<Bytes, Refusal>> {
@@ -91,21 +96,24 @@ impl FaultContext {
     }
 
     /// Waits until a message has arrived. That takes as long as the link is cut.
-    async fn pass(&self, direction: Direction, peer: NodeId, lane: Lane) {
-        let fate = self.arrive(direction, peer, lane).await;
+    async fn pass(&self, direction: Direction, peer: NodeId, lane: Lane) -> FaultEffect {
+        let fate = self.depart(direction, peer, lane).await;
         self.delay(fate.delay).await;
+        fate
     }
 
-    /// Waits until a message gets through that is retransmitted when it is dropped. Returns its
-    /// other faults.
-    async fn arrive(&self, direction: Direction, peer: NodeId, lane: Lane) -> FaultEffect {
+    /// Waits while the link is cut. Returns the faults of a message that is retransmitted when it is
+    /// dropped; its delay includes the retransmissions.
+    async fn depart(&self, direction: Direction, peer: NodeId, lane: Lane) -> FaultEffect {
+        let mut retransmissions = Duration::ZERO;
         loop {
-            let fate = self.fate(direction, peer, lane);
+            let mut fate = self.fate(direction, peer, lane);
             if !fate.lost {
+                fate.delay += retransmissions;
                 return fate;
             }
             self.healed(&mut self.faults.watch(), peer, lane).await;
-            self.delay(SENT_AGAIN_AFTER).await;
+            retransmissions += SENT_AGAIN_AFTER;
         }
     }
 
@@ -160,8 +168,11 @@ impl Transport for FaultTransport {
         let (clock, wire) = (seam.host.clock.clone(), seam.clone());
         let lane = message.lane;
         let answered = async move {
-            let fate = seam.arrive(Direction::Out, to, lane).await;
-            seam.delay(fate.delay).await;
+            // The inner transport times its own part, because a large message may take longer.
+            let (deadline, late) = (clock.now() + timeout, || CallError::Deadline { to });
+            let request = within(&*clock, timeout, seam.pass(Direction::Out, to, lane));
+            let fate = request.await.ok_or_else(late)?;
+            let timeout = deadline.since(clock.now());
             if fate.twice {
                 let again = inner.call(to, message.clone(), timeout);
                 let again = async move {
@@ -172,7 +183,14 @@ impl Transport for FaultTransport {
             }
             let answer = inner.call(to, message, timeout).await;
             if let Ok(_) | Err(CallError::Refused { .. }) = answer {
-                seam.pass(Direction::In, to, lane).await;
+                let now = clock.now();
+                let left = if now > deadline {
+                    timeout
+                } else {
+                    deadline.since(now)
+                };
+                let passed = within(&*clock, left, seam.pass(Direction::In, to, lane));
+                passed.await.ok_or_else(late)?;
             }
             answer
         };
@@ -181,7 +199,6 @@ impl Transport for FaultTransport {
                 biased;
                 answer = answered => answer,
                 () = wire.cut_for_long(to, lane) => Err(lost(to)),
-                () = clock.sleep(timeout) => Err(CallError::Deadline { to }),
             }
         })
     }
@@ -279,7 +296,19 @@ impl Transport for FaultTransport {
     }
 
     fn stats(&self) -> Vec<LinkStats> {
-        self.inner.stats()
+        let (mut links, faults) = (self.inner.stats(), &self.seam.faults);
+        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        for link in &mut links {
+            let (peer, lane) = (link.peer, link.lane);
+            link.rtt = link.rtt.map(|rtt| rtt + faults.mean_round_trip(peer, lane));
+            if faults.is_cut(peer, lane)
+                && let Some(before) = reported.get(&(peer, lane))
+            {
+                link.bytes_received = before.bytes_received;
+            }
+            reported.insert((peer, lane), link.clone());
+        }
+        links
     }
 
     fn close(&self, reason: &str) -> BoxFuture<'static, ()> {
@@ -309,7 +338,7 @@ async fn serve(
     let (peer, lane) = (request.from.node, request.lane);
     let fate = match request.deadline {
         // Retransmitted until the caller gives up.
-        Some(_) => seam.arrive(Direction::In, peer, lane).await,
+        Some(_) => seam.depart(Direction::In, peer, lane).await,
         None => seam.fate(Direction::In, peer, lane),
     };
     if fate.lost {

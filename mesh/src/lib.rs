@@ -24,6 +24,7 @@
 #![forbid(unsafe_code)]
 
 pub mod ca;
+mod delay_line;
 mod detour;
 mod error;
 mod fault;
@@ -54,7 +55,7 @@ pub use identity::{EnvironmentId, Generation, Identity, NodeName};
 pub use log_limit::LogLimit;
 pub use quic::{AdmittedKeys, Limits, QuicConfig, QuicTransport, StartError, Timing, TlsError};
 pub use reach::bind;
-pub use sim::{SimNet, SimTransport};
+pub use sim::{SimLink, SimNet, SimTransport};
 pub use stats::LinkStats;
 pub use stream::{
     STREAM_FRAME_BYTES_MAX, STREAM_WINDOW_BYTES, Stream, StreamReceiver, StreamSender,

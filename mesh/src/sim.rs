@@ -3,30 +3,41 @@
 //! Time and randomness come from the [`Host`] alone: with a [`JumpClock`](host::sim::JumpClock), a
 //! seeded generator and one thread, a run is a function of the seed. The network itself is
 //! reliable: it delivers everything once, after a latency drawn anew for each message, so messages
-//! overtake each other. Other faults come from [`FaultTransport`](crate::FaultTransport), and from
-//! [`SimNet::crash`].
+//! overtake each other. Its links can be slow ([`SimLink`]). Other faults come from
+//! [`FaultTransport`](crate::FaultTransport), and from [`SimNet::crash`].
 //!
 //! Caveat: a handler runs inside the future of its call; it stops when the caller drops that, when
 //! its node crashes, or at its deadline.
 
+mod link;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::{BoxFuture, Host};
+use host::{BoxFuture, Host, within};
 use protocol::{Kind, Lane};
 use repr::NodeId;
 use tokio::sync::watch;
 
+use crate::delay_line::DelayLine;
 use crate::local;
 use crate::registry::Registry;
 use crate::stats::Counters;
-use crate::stream::pipe;
+use crate::stream::{Item, pipe};
 use crate::{
     CallError, CallHandler, Caller, EXCHANGE_IDLE_TIMEOUT, LinkStats, Message, Request, Stream,
     StreamError, StreamHandler, StreamReceiver, StreamSender, Transport,
 };
+
+pub use link::SimLink;
+use link::{Ends, Links};
+
+/// As with QUIC, larger messages of a lane are sent one after the other, and their transfer does not
+/// count towards the timeout of a call.
+const SMALL_BYTES_MAX: usize = 16 << 10;
 
 const CRASHED: &str = "it crashed";
 const REMOVED: &str = "a node was removed from the environment";
@@ -45,7 +56,7 @@ struct Net {
 }
 
 struct State {
-    latency: (Duration, Duration),
+    links: Links,
     idle_timeout: Duration,
     nodes: BTreeMap<NodeId, Arc<SimNode>>,
 }
@@ -56,15 +67,44 @@ struct SimNode {
     registry: Registry,
     /// Why this start has ended, once it has.
     ended: watch::Sender<Option<String>>,
-    counters: Mutex<BTreeMap<(NodeId, Lane), Arc<Counters>>>,
+    lanes: Mutex<BTreeMap<(NodeId, Lane), Arc<PeerLane>>>,
     removed: watch::Sender<BTreeSet<NodeId>>,
+}
+
+/// A node's state for one peer and lane.
+#[derive(Default)]
+struct PeerLane {
+    counters: Counters,
+    /// The bytes of large messages that the peer has not received yet.
+    queued_bytes: AtomicUsize,
+    /// Held while a large message uses the link.
+    large_turn: tokio::sync::Mutex<()>,
+}
+
+/// Counts a large message as queued until it has arrived or is cancelled.
+struct QueuedMessage<'a> {
+    lane: &'a PeerLane,
+    bytes: usize,
+}
+
+impl QueuedMessage<'_> {
+    fn new(lane: &PeerLane, bytes: usize) -> QueuedMessage<'_> {
+        lane.queued_bytes.fetch_add(bytes, Relaxed);
+        QueuedMessage { lane, bytes }
+    }
+}
+
+impl Drop for QueuedMessage<'_> {
+    fn drop(&mut self) {
+        self.lane.queued_bytes.fetch_sub(self.bytes, Relaxed);
+    }
 }
 
 impl SimNet {
     /// Messages take 100 microseconds to 2 ms; connections to a crashed peer time out after 750 ms.
     pub fn new(host: Host) -> SimNet {
         let state = State {
-            latency: (Duration::from_micros(100), Duration::from_millis(2)),
+            links: Links::default(),
             idle_timeout: Duration::from_millis(750),
             nodes: BTreeMap::new(),
         };
@@ -78,6 +118,16 @@ impl SimNet {
         }
     }
 
+    /// Sets all links, also those of nodes that start later.
+    pub fn set_all_links(&self, link: SimLink) {
+        self.inner.lock().links.set_all(link);
+    }
+
+    /// Sets the link from one node to another, and returns the former one.
+    pub fn set_link(&self, from: NodeId, to: NodeId, link: SimLink) -> SimLink {
+        self.inner.lock().links.set((from, to), link)
+    }
+
     /// Starts `node`. If it is running already, it crashes first.
     pub fn start(&self, node: NodeId, incarnation: u64) -> SimTransport {
         self.crash(node);
@@ -85,7 +135,7 @@ impl SimNet {
             me: Caller { node, incarnation },
             registry: Registry::default(),
             ended: watch::Sender::new(None),
-            counters: Mutex::default(),
+            lanes: Mutex::default(),
             removed: watch::Sender::default(),
         });
         self.inner.lock().nodes.insert(node, life.clone());
@@ -110,11 +160,42 @@ impl Net {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn travel(&self) {
-        let (min, max) = self.lock().latency;
-        let span = u64::try_from((max - min).as_nanos()).unwrap_or(u64::MAX);
-        let drawn = Duration::from_nanos(self.host.rng.below(span.saturating_add(1)));
-        self.host.clock.sleep(min + drawn).await;
+    /// Waits until a message has arrived, and counts its bytes on both sides.
+    async fn travel(&self, from: &SimNode, to: NodeId, lane: Lane, bytes: usize) {
+        let (ends, sender) = ((from.me.node, to), from.lane(to, lane));
+        let is_large = bytes > SMALL_BYTES_MAX;
+        Counters::add(&sender.counters.bytes_sent, bytes);
+        let _queued = is_large.then(|| QueuedMessage::new(&sender, bytes));
+        self.host.clock.sleep(self.latency(ends, bytes)).await;
+        let _turn = if is_large {
+            Some(sender.large_turn.lock().await)
+        } else {
+            None
+        };
+        let count = |piece| {
+            if let Ok(peer) = self.find(from, to) {
+                let counters = &peer.lane(from.me.node, lane).counters;
+                Counters::add(&counters.bytes_received, piece);
+            }
+        };
+        self.transmit(ends, bytes, count).await;
+    }
+
+    fn latency(&self, ends: Ends, bytes: usize) -> Duration {
+        self.lock().links.latency(ends, bytes, &*self.host.rng)
+    }
+
+    /// Waits until the link's bandwidth has let the bytes pass, and reports the size of each piece.
+    async fn transmit(&self, ends: Ends, mut bytes: usize, on_piece: impl Fn(usize)) {
+        let clock = &self.host.clock;
+        while bytes > 0 {
+            let (piece, wait) = self.lock().links.reserve(ends, bytes, clock.now());
+            if !wait.is_zero() {
+                clock.sleep(wait).await;
+            }
+            on_piece(piece);
+            bytes -= piece;
+        }
     }
 
     /// The running node `to`, if neither side has removed the other.
@@ -141,17 +222,38 @@ impl Net {
         message: Message,
         timeout: Duration,
     ) -> Result<Bytes, CallError> {
-        let deadline = self.host.clock.now() + timeout;
-        self.travel().await;
+        let (clock, lane) = (&*self.host.clock, message.lane);
+        let mut deadline = clock.now() + timeout;
+        let late = || CallError::Deadline { to };
+
+        let outward = self.travel(&from, to, lane, message.body.len());
+        if message.body.len() > SMALL_BYTES_MAX {
+            outward.await;
+            deadline = clock.now() + timeout;
+        } else {
+            within(clock, timeout, outward).await.ok_or_else(late)?;
+        }
+
         let peer = self.find(&from, to)?;
         let mut request = peer.request(from.me, message);
         request.deadline = Some(deadline);
-        let answer = tokio::select! {
-            biased;
-            reason = peer.ended() => return self.lost(to, reason).await,
-            answer = peer.registry.call(request) => answer,
+        let handled = async {
+            tokio::select! {
+                biased;
+                reason = peer.ended() => self.lost(to, reason).await,
+                answer = peer.registry.call(request) => Ok(answer),
+            }
         };
-        self.travel().await;
+        let left = || deadline.since(clock.now());
+        let answer = within(clock, left(), handled).await.ok_or_else(late)??;
+
+        let bytes = answer.as_ref().map_or(0, Bytes::len);
+        let back = self.travel(&peer, from.me.node, lane, bytes);
+        if bytes > SMALL_BYTES_MAX {
+            back.await;
+        } else {
+            within(clock, left(), back).await.ok_or_else(late)?;
+        }
         answer.map_err(|refusal| CallError::Refused { to, refusal })
     }
 
@@ -162,6 +264,7 @@ impl Net {
         Err(CallError::Lost { to, reason })
     }
 
+    /// Carries one direction of a stream from the first of `ends` to the second.
     fn carry(
         self: &Arc<Net>,
         lane: Lane,
@@ -178,10 +281,19 @@ impl Net {
         self: Arc<Net>,
         lane: Lane,
         ends: [Arc<SimNode>; 2],
-        mut from: StreamReceiver,
+        from: StreamReceiver,
         mut to: StreamSender,
     ) {
         let [left, right] = &ends;
+        let (net, ids) = (&*self, (left.me.node, right.me.node));
+        let (sender, receiver) = (left.lane(ids.1, lane), right.lane(ids.0, lane));
+        let count = |piece| Counters::add(&sender.counters.bytes_sent, piece);
+        let mut line = DelayLine::new(from, &*net.host.clock, |bytes| {
+            Box::pin(async move {
+                net.transmit(ids, bytes, count).await;
+                net.latency(ids, bytes)
+            })
+        });
         loop {
             let item = tokio::select! {
                 biased;
@@ -190,16 +302,15 @@ impl Net {
                 () = left.removal_of(right.me.node) => return to.fail(removed()),
                 () = right.removal_of(left.me.node) => return to.fail(removed()),
                 () = to.gone() => return,
-                item = from.next_item() => item,
+                item = line.next() => item,
             };
-            self.travel().await;
-            let mut next = item;
-            while next.is_some() {
-                match to.pass_on(next).await {
-                    Some(open) => to = open,
-                    None => return,
-                }
-                next = from.ready_item();
+            Counters::add(
+                &receiver.counters.bytes_received,
+                item.as_ref().map_or(0, Item::bytes),
+            );
+            match to.pass_on(item).await {
+                Some(open) => to = open,
+                None => return,
             }
         }
     }
@@ -259,16 +370,15 @@ impl SimNode {
         let _ = removed.wait_for(|removed| removed.contains(&node)).await;
     }
 
-    fn counters(&self, peer: NodeId, lane: Lane) -> Arc<Counters> {
-        let mut all = self.counters.lock().unwrap_or_else(PoisonError::into_inner);
+    fn lane(&self, peer: NodeId, lane: Lane) -> Arc<PeerLane> {
+        let mut all = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
         all.entry((peer, lane)).or_default().clone()
     }
 
     /// Turns a message that has arrived into a request, and counts it.
     fn request(&self, from: Caller, message: Message) -> Request {
-        let counters = self.counters(from.node, message.lane);
+        let counters = &self.lane(from.node, message.lane).counters;
         Counters::add(&counters.requests_received, 1);
-        Counters::add(&counters.bytes_received, message.body.len());
         let Message { lane, kind, body } = message;
         Request {
             from,
@@ -279,11 +389,10 @@ impl SimNode {
         }
     }
 
-    fn count_sent(&self, to: NodeId, message: &Message) -> Arc<Counters> {
-        let counters = self.counters(to, message.lane);
-        Counters::add(&counters.requests_sent, 1);
-        Counters::add(&counters.bytes_sent, message.body.len());
-        counters
+    fn count_request(&self, to: NodeId, message: &Message) -> Arc<PeerLane> {
+        let lane = self.lane(to, message.lane);
+        Counters::add(&lane.counters.requests_sent, 1);
+        lane
     }
 }
 
@@ -313,14 +422,9 @@ impl Transport for SimTransport {
         }
         let (net, from) = (self.net.clone(), self.node.clone());
         Box::pin(async move {
-            let counters = from.count_sent(to, &message);
-            let clock = net.host.clock.clone();
-            let answer = tokio::select! {
-                biased;
-                answer = net.call(from, to, message, timeout) => answer,
-                () = clock.sleep(timeout) => Err(CallError::Deadline { to }),
-            };
-            answer.inspect_err(|_| Counters::add(&counters.requests_failed, 1))
+            let lane = from.count_request(to, &message);
+            let answer = net.call(from, to, message, timeout).await;
+            answer.inspect_err(|_| Counters::add(&lane.counters.requests_failed, 1))
         })
     }
 
@@ -331,10 +435,11 @@ impl Transport for SimTransport {
             local::send(&self.node.registry, host, self.node.me, message);
             return Ok(());
         }
-        self.node.count_sent(to, &message);
+        self.node.count_request(to, &message);
         let (net, from) = (self.net.clone(), self.node.clone());
         let work = async move {
-            net.travel().await;
+            net.travel(&from, to, message.lane, message.body.len())
+                .await;
             if let Ok(peer) = net.find(&from, to) {
                 let request = peer.request(from.me, message);
                 tokio::select! {
@@ -364,19 +469,20 @@ impl Transport for SimTransport {
         }
         let (net, from) = (self.net.clone(), self.node.clone());
         Box::pin(async move {
-            from.count_sent(to, &message);
+            from.count_request(to, &message);
             let peer = net.find(&from, to)?;
             let clock = net.host.clock.clone();
             tokio::select! {
                 biased;
-                () = net.travel() => {}
+                () = net.travel(&from, to, message.lane, message.body.len()) => {}
                 () = clock.sleep(timeout) => return Err(CallError::Deadline { to }),
             }
             let (sender, outward) = pipe();
             let (inward, receiver) = pipe();
             let (carried, theirs) = Stream::pair();
             let ends = [from.clone(), peer.clone()];
-            net.carry(message.lane, ends.clone(), outward, carried.sender);
+            net.carry(message.lane, ends, outward, carried.sender);
+            let ends = [peer.clone(), from.clone()];
             net.carry(message.lane, ends, carried.receiver, inward);
             let request = peer.request(from.me, message);
             if let Some(handler) = peer.registry.open(request, theirs) {
@@ -421,12 +527,16 @@ impl Transport for SimTransport {
     fn stats(&self) -> Vec<LinkStats> {
         let all = self
             .node
-            .counters
+            .lanes
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        let stats = all.iter().map(|((peer, lane), counters)| {
+        let stats = all.iter().map(|((peer, lane), state)| {
             let mut stats = LinkStats::new(*peer, *lane);
-            counters.read_into(&mut stats);
+            state.counters.read_into(&mut stats);
+            stats.queued_bytes = state.queued_bytes.load(Relaxed) as u64;
+            stats.connected = self.net.find(&self.node, *peer).is_ok();
+            let round_trip = self.net.lock().links.round_trip((self.node(), *peer));
+            stats.rtt = stats.connected.then_some(round_trip);
             stats
         });
         stats.collect()

@@ -58,6 +58,15 @@ pub(crate) enum Item {
     Failed(StreamError),
 }
 
+impl Item {
+    pub(crate) fn bytes(&self) -> usize {
+        match self {
+            Item::Frame(frame) => frame.len(),
+            Item::End | Item::Failed(_) => 0,
+        }
+    }
+}
+
 fn cost(frame: &Bytes) -> u32 {
     let cost = (frame.len() + FRAME_OVERHEAD_BYTES).min(STREAM_WINDOW_BYTES);
     u32::try_from(cost).unwrap_or(u32::MAX)

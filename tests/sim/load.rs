@@ -2,15 +2,26 @@
 
 use crate::client;
 use crate::nodes::{Life, Result, Shared, Sim};
+use crate::syncs::HANG;
 use host::sim::{CrashStyle, SimRng};
 use host::{Clock, Rng};
-use mesh::{Direction, Fault, Scope};
+use mesh::{Direction, Fault, Scope, SimLink};
 use repr::NodeId;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 type Lives = Arc<Mutex<BTreeMap<u64, Arc<Life>>>>;
+
+/// The random faults beside a load.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Chaos {
+    None,
+    /// Cuts, noise, crashes and wrong clocks.
+    Failures,
+    /// Also, a link and a disk are slow at any time.
+    FailuresAndSlowness,
+}
 
 /// One client: each operation at another gateway.
 async fn client(
@@ -49,7 +60,7 @@ async fn client(
 }
 
 /// Runs clients for a while; with `chaos`, things break meanwhile.
-pub async fn load(sim: &mut Sim, clients: u64, duration: Duration, chaos: bool) -> Result<()> {
+pub async fn load(sim: &mut Sim, clients: u64, duration: Duration, chaos: Chaos) -> Result<()> {
     let lives: Lives = Arc::new(Mutex::new(sim.running().into_iter().collect()));
     let next = Arc::new(Mutex::new(sim.shared.history().unused()));
     let until = sim.shared.clock.now() + duration;
@@ -63,13 +74,16 @@ pub async fn load(sim: &mut Sim, clients: u64, duration: Duration, chaos: bool) 
     let ids: Vec<u64> = sim.nodes.keys().copied().collect();
     while sim.shared.clock.now() < until {
         let pause = Duration::from_millis(50 + sim.rng.below(400));
-        sim.shared.clock.sleep(pause).await;
-        if chaos {
+        match chaos {
+            Chaos::None | Chaos::Failures => sim.shared.clock.sleep(pause).await,
+            Chaos::FailuresAndSlowness => slow_down(sim, &ids, 4 * pause).await,
+        }
+        if chaos != Chaos::None {
             break_something(sim, &ids).await?;
             *lives.lock().expect("nobody panics in here") = sim.running().into_iter().collect();
         }
     }
-    if chaos {
+    if chaos != Chaos::None {
         heal(sim, &ids).await?;
     }
     for task in tasks {
@@ -82,6 +96,31 @@ pub async fn load(sim: &mut Sim, clients: u64, duration: Duration, chaos: bool) 
         client::read(sim.shared.clone(), life).await;
     }
     Ok(())
+}
+
+/// Makes a random link slow for `time`, and lets a random node's syncs be slow or hang.
+async fn slow_down(sim: &Sim, ids: &[u64], time: Duration) {
+    let rng = &sim.rng;
+    let [from, to, disk] = [(); 3].map(|()| ids[rng.below(ids.len() as u64) as usize]);
+    let link = SimLink {
+        delay: Duration::from_millis(rng.below(400)),
+        jitter: Duration::from_millis(rng.below(50)),
+        loss_percent: rng.below(10) as u8,
+        reorder_percent: rng.below(10) as u8,
+        mbit_per_second: rng.below(4).try_into().ok(),
+    };
+    let delay = match rng.below(2) {
+        0 => HANG,
+        _ => Duration::from_millis(rng.below(300)),
+    };
+    let what = format!("slow: {from} -> {to} {link:?}, the syncs of {disk} {delay:?}");
+    sim.shared.trace.note(&what);
+    let set_link = |link| sim.net.set_link(NodeId(from), NodeId(to), link);
+    let syncs = &sim.nodes[&disk].syncs;
+    let (former_link, former_delay) = (set_link(link), syncs.set_delay(delay));
+    sim.shared.clock.sleep(time).await;
+    set_link(former_link);
+    syncs.set_delay(former_delay);
 }
 
 /// Everything is well again.

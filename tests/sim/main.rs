@@ -28,6 +28,7 @@ mod pauses;
 mod script;
 mod sql;
 mod stored;
+mod syncs;
 mod world;
 
 use script::Runner;
@@ -212,6 +213,7 @@ scripts! {
     minority_of_two_fails_fast_and_computes_what_it_has,
     statements_of_all_nodes_take_turns,
     views_that_are_planned_again_wait_together,
+    chaos_on_slow_links,
     chaos,
 }
 

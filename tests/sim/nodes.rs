@@ -6,6 +6,7 @@ use crate::pauses::Pauses;
 use crate::stored;
 use crate::stored::disk::{PartDisk, Space};
 use crate::stored::remote::{Peer, Peers, SimParts};
+use crate::syncs::Syncs;
 use crate::world::{LifeSpawn, Trace, Traced};
 use catalog::DEFAULT_CLUSTER;
 use catalog::replan::Replans;
@@ -87,6 +88,7 @@ pub struct Node {
     /// An older copy of the disk.
     pub copy: Option<SimDisk>,
     pub clock: Arc<SkewedClock>,
+    pub syncs: Syncs,
     pub faults: Arc<Faults>,
     pub life: Option<Arc<Life>>,
     starts: u64,
@@ -136,7 +138,7 @@ pub struct Sim {
     pub shared: Shared,
     pub rng: Arc<SimRng>,
     pub nodes: BTreeMap<u64, Node>,
-    net: SimNet,
+    pub net: SimNet,
     /// Log bytes between two snapshots.
     pub snapshot_log_bytes: u64,
     pub storage: StorageConfig,
@@ -182,11 +184,13 @@ impl Sim {
 
     /// Adds a node that was never started.
     pub fn add(&mut self, id: u64) {
+        let clock = Arc::new(SkewedClock::new(Arc::new(self.shared.clock.clone())));
         let node = Node {
             disk: SimDisk::new(self.rng.next_u64()),
             space: Arc::new(Space::Unlimited.into()),
             copy: None,
-            clock: Arc::new(SkewedClock::new(Arc::new(self.shared.clock.clone()))),
+            syncs: Syncs::new(clock.clone()),
+            clock,
             faults: Arc::new(Faults::new()),
             life: None,
             starts: 0,
@@ -230,6 +234,7 @@ impl Sim {
             spawn: Arc::new(LifeSpawn::new(
                 id,
                 pauses,
+                node.syncs.clone(),
                 shared.clock.clone(),
                 ended.clone(),
             )),
@@ -247,7 +252,11 @@ impl Sim {
             written_by: WrittenBy::Task(SYNC_TAKES),
             ..WalConfig::new("/data/wal")
         };
-        let wal = Wal::open(&host, wal, fatal.clone())?;
+        let wal_host = Host {
+            clock: Arc::new(node.syncs.clone()),
+            ..host.clone()
+        };
+        let wal = Wal::open(&wal_host, wal, fatal.clone())?;
         let disk = Arc::new(PartDisk {
             disk: node.disk.clone(),
             space: node.space.clone(),

@@ -4,6 +4,7 @@
 //! only what is promised is printed. Whatever the history of all operations does not explain is
 //! printed where it is found, so a script that shows none has passed for every seed.
 
+mod slowness;
 mod storage;
 
 use crate::nodes::{Life, Result, Sim};
@@ -50,6 +51,8 @@ struct Script {
     mark: (Instant, u64),
     /// For how long the machines were suspended: the true time has gone on.
     suspended: Duration,
+    /// ENV's term at the last `elections`.
+    term: Option<u64>,
 }
 
 impl Runner {
@@ -68,6 +71,7 @@ impl Runner {
             writers: None,
             mark: (Instant::default(), 0),
             suspended: Duration::ZERO,
+            term: None,
         };
         Runner { runtime, script }
     }
@@ -446,11 +450,16 @@ impl Script {
                 let ahead = moved.saturating_sub(passed).as_secs();
                 return Ok(format!("{ahead} s beyond the time that has passed"));
             }
-            // load clients=N for=DURATION [chaos=yes]
+            // load clients=N for=DURATION [chaos=yes | slow]: see `load::Chaos`.
             "load" => {
                 let clients = number(args.take_key("clients"))?;
                 let duration = duration(args.take_key("for"))?;
-                let chaos = args.take_key("chaos") == Some("yes");
+                let chaos = match args.take_key("chaos") {
+                    None => load::Chaos::None,
+                    Some("yes") => load::Chaos::Failures,
+                    Some("slow") => load::Chaos::FailuresAndSlowness,
+                    Some(other) => return Err(format!("unknown chaos {other}").into()),
+                };
                 load::load(&mut self.sim, clients, duration, chaos).await?;
                 self.check_counter()?;
                 let (acknowledged, all) = self.sim.shared.history().counts();
@@ -477,7 +486,7 @@ impl Script {
                 });
             }
             "counter" => self.check_counter()?,
-            verb => return self.run_storage(verb, args).await,
+            verb => return self.run_slowness(verb, args).await,
         }
         Ok(String::new())
     }

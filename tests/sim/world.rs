@@ -1,6 +1,7 @@
 //! What a simulated node runs on: its tasks, and the record of all that travels.
 
 use crate::pauses::Pauses;
+use crate::syncs::Syncs;
 use bytes::Bytes;
 use host::sim::JumpClock;
 use host::{Begin, BoxFuture, Clock, Next, Routine, Spawn, TaskHandle, ThreadHandle, TokioSpawn};
@@ -21,6 +22,7 @@ use xxhash_rust::xxh3::Xxh3;
 pub struct LifeSpawn {
     node: u64,
     pauses: Pauses,
+    syncs: Syncs,
     tokio: TokioSpawn,
     clock: JumpClock,
     ended: watch::Receiver<bool>,
@@ -30,12 +32,14 @@ impl LifeSpawn {
     pub fn new(
         node: u64,
         pauses: Pauses,
+        syncs: Syncs,
         clock: JumpClock,
         ended: watch::Receiver<bool>,
     ) -> LifeSpawn {
         LifeSpawn {
             node,
             pauses,
+            syncs,
             tokio: TokioSpawn::current(),
             clock,
             ended,
@@ -66,9 +70,10 @@ impl Spawn for LifeSpawn {
             work();
             return self.spawn(name, Box::pin(async {}));
         }
-        let done = self.clock.sleep(BLOCKING_TAKES);
+        let (done, syncs) = (self.clock.sleep(BLOCKING_TAKES), self.syncs.clone());
         let later = async move {
             done.await;
+            syncs.before_work(name).await;
             work();
         };
         self.spawn(name, Box::pin(later))

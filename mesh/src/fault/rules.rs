@@ -233,6 +233,20 @@ impl Faults {
         fate
     }
 
+    /// The mean time that the rules add to a round trip to `peer` on `lane`.
+    pub(super) fn mean_round_trip(&self, peer: NodeId, lane: Lane) -> Duration {
+        let rules = self.lock();
+        let one_way = |direction| -> Duration {
+            let covering = rules
+                .iter()
+                .filter(|(scope, _)| scope.covers(direction, peer, lane));
+            covering
+                .map(|(_, fault)| (fault.delay_min + fault.delay_max) / 2)
+                .sum()
+        };
+        one_way(Direction::Out) + one_way(Direction::In)
+    }
+
     /// Whether the link to `peer` on `lane` is cut in one of the directions: no connection survives
     /// that.
     pub(super) fn is_cut(&self, peer: NodeId, lane: Lane) -> bool {

@@ -2,13 +2,15 @@
 
 use super::*;
 use crate::sim::tests::host as simulated;
-use crate::{SimNet, StreamError};
+use crate::{SimLink, SimNet, StreamError};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 const SECOND: Duration = Duration::from_secs(1);
+const MS: Duration = Duration::from_millis(1);
 
 struct World {
     host: Host,
+    net: SimNet,
     one: Arc<FaultTransport>,
     two: Arc<FaultTransport>,
     /// Requests that reached a handler.
@@ -47,6 +49,7 @@ fn world() -> World {
     let (one, two) = (node(1), node(2));
     World {
         host,
+        net,
         one,
         two,
         handled,
@@ -213,4 +216,104 @@ async fn an_exchange_stream_outlasts_a_cut_until_its_own_idle_timeout() {
     let read = stream.receiver.next().await;
     assert!(matches!(read, Some(Err(StreamError::Lost(_)))), "{read:?}");
     assert_eq!(host.clock.now().since(cut).as_secs(), 30);
+}
+
+fn stats(node: &FaultTransport, lane: Lane) -> LinkStats {
+    node.stats()
+        .into_iter()
+        .find(|link| link.lane == lane)
+        .unwrap()
+}
+
+#[tokio::test]
+async fn the_frames_of_a_stream_each_take_the_reported_round_trip() {
+    let World { host, net, one, .. } = world();
+    net.set_link(
+        NodeId(2),
+        NodeId(1),
+        SimLink {
+            delay: 60 * MS,
+            ..SimLink::default()
+        },
+    );
+    one.faults().execute("set delay_ms=20").unwrap();
+    let opening = Message::new(Lane::Bulk, Kind(2), Bytes::new());
+    let mut stream = one.open(NodeId(2), opening, SECOND).await.unwrap();
+    let (start, round_trip) = (host.clock.now(), 100 * MS..105 * MS);
+    let send = async {
+        for n in 0..50u8 {
+            stream.sender.send(vec![n].into()).await.unwrap();
+            host.clock.sleep(MS).await;
+        }
+    };
+    let receive = async {
+        for n in 0..50u8 {
+            assert_eq!(stream.receiver.next().await, Some(Ok(vec![n].into())));
+            let took = host.clock.now().since(start + u32::from(n) * MS);
+            assert!(round_trip.contains(&took), "frame {n}: {took:?}");
+        }
+    };
+    tokio::join!(send, receive);
+    let link = stats(&one, Lane::Bulk);
+    assert!(round_trip.contains(&link.rtt.unwrap()), "{link:?}");
+    assert_eq!((link.bytes_sent, link.bytes_received), (50, 50));
+}
+
+#[tokio::test]
+async fn a_large_call_on_a_narrow_link_outlasts_its_timeout_and_lets_small_ones_pass() {
+    let World {
+        host,
+        net,
+        one,
+        two,
+        ..
+    } = world();
+    net.set_all_links(SimLink {
+        mbit_per_second: 8.try_into().ok(),
+        ..SimLink::default()
+    });
+    let start = host.clock.now();
+    let large = Message::new(Lane::Raft, Kind(1), vec![0; 3_000_000]);
+    let meanwhile = async {
+        host.clock.sleep(SECOND).await;
+        assert!(echo(&one, Lane::Raft).await.is_ok());
+        assert!(host.clock.now().since(start) < SECOND + 30 * MS);
+        assert_eq!(stats(&one, Lane::Raft).queued_bytes, 3_000_000);
+        assert!((950_000..1_050_000).contains(&stats(&two, Lane::Raft).bytes_received));
+    };
+    let (answer, ()) = tokio::join!(one.call(NodeId(2), large, SECOND), meanwhile);
+    assert!(answer.is_ok());
+    assert_eq!(host.clock.now().since(start).as_secs(), 6);
+    assert_eq!(stats(&one, Lane::Raft).queued_bytes, 0);
+}
+
+#[tokio::test]
+async fn a_lost_packet_costs_a_round_trip() {
+    let World { host, net, one, .. } = world();
+    net.set_link(
+        NodeId(1),
+        NodeId(2),
+        SimLink {
+            delay: 50 * MS,
+            loss_percent: 20,
+            ..SimLink::default()
+        },
+    );
+    let mut late = 0;
+    for _ in 0..200 {
+        let start = host.clock.now();
+        assert!(echo(&one, Lane::Raft).await.is_ok());
+        late += u32::from(host.clock.now().since(start) > 100 * MS);
+    }
+    assert!((20..60).contains(&late), "{late}");
+}
+
+#[tokio::test]
+async fn no_bytes_are_reported_to_arrive_through_a_cut() {
+    let World { one, two, .. } = world();
+    assert!(echo(&one, Lane::Raft).await.is_ok());
+    assert_eq!(stats(&two, Lane::Raft).bytes_received, 1);
+    two.faults().cut(NodeId(1), Some(Direction::In));
+    assert!(echo(&one, Lane::Raft).await.is_err());
+    assert_eq!(stats(&two, Lane::Raft).bytes_received, 1);
 }
