@@ -14,3 +14,4 @@ mod pool;
 mod processes;
 mod processes_placement;
 mod relay;
+mod zones;

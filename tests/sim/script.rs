@@ -150,6 +150,17 @@ impl Script {
                     .propose(Command::Node(NodeOp::SetStatus { node, status }))
                     .await;
             }
+            // zones ZONE...: those of nodes 1, 2 and so on.
+            "zones" => {
+                for (id, zone) in (1..).zip(std::iter::from_fn(|| args.next_pos())) {
+                    let locate = NodeOp::SetLocation {
+                        gateway: self.sim.life(id)?.gateway,
+                        zone: Some(zone.to_owned()),
+                        prefers_leader: false,
+                    };
+                    self.propose(Command::Node(locate)).await?;
+                }
+            }
             // name NAME leader | NODE | another: from now on that node has this name.
             "name" => self.name(args)?,
             // write NODE VALUE [as=NAME]; read NODE [as=NAME]; bump NODE [as=NAME]; local NODE

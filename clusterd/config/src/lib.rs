@@ -60,6 +60,16 @@ pub struct StartArgs {
     /// Address at which other nodes reach this one, if it is not --mesh-addr: host:port.
     #[arg(long, env = "CLUSTERD_ADVERTISE_ADDR")]
     pub advertise_addr: Option<String>,
+    /// The zone of this node, such as a data centre or a rack. Voters, copies of parts and replicas
+    /// are spread over zones. An empty name means that the zone is unknown.
+    #[arg(long, env = "CLUSTERD_ZONE")]
+    pub zone: Option<String>,
+    /// Without --zone: the Kubernetes Node whose label topology.kubernetes.io/zone is the zone.
+    #[arg(long, env = "CLUSTERD_ZONE_FROM_NODE")]
+    pub zone_from_node: Option<String>,
+    /// Prefer this node as a voter and as the leader of ENV.
+    #[arg(long, env = "CLUSTERD_PREFER_LEADER")]
+    pub prefer_leader: bool,
     /// Mesh addresses of nodes to form or join an environment with, separated by commas; a name may
     /// resolve to several. Later, nodes that have moved are searched for there.
     #[arg(long, env = "CLUSTERD_JOIN", value_delimiter = ',')]
@@ -259,6 +269,12 @@ pub struct Config {
     pub mesh_addr: SocketAddr,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advertise_addr: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zone_from_node: Option<String>,
+    #[serde(skip_serializing_if = "is_false")]
+    pub prefer_leader: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub join: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -340,6 +356,9 @@ const FOUNDERS_MAX: u32 = 16;
 const POOL_NODES_MAX: u32 = 100;
 /// Maximum number of addresses in --join.
 const JOIN_MAX: usize = 64;
+/// A zone has to fit into a label of Kubernetes.
+const ZONE_BYTES_MAX: usize = 63;
+const HOST_NAME_BYTES_MAX: usize = 253;
 
 impl StartArgs {
     /// Combines flags, file and defaults, and validates the result.
@@ -379,6 +398,13 @@ impl StartArgs {
                 .or(file.mesh_addr)
                 .unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 2100))),
             advertise_addr: self.advertise_addr.or(file.advertise_addr),
+            // Kubernetes turns a missing label into an empty variable.
+            zone: [self.zone, file.zone]
+                .into_iter()
+                .flatten()
+                .find(|zone| !zone.is_empty()),
+            zone_from_node: self.zone_from_node.or(file.zone_from_node),
+            prefer_leader: self.prefer_leader || file.prefer_leader,
             join: self.join.or(file.join).unwrap_or_default(),
             bootstrap_expect: self.bootstrap_expect.or(file.bootstrap_expect),
             join_token,
@@ -575,6 +601,24 @@ impl Config {
         Ok(())
     }
 
+    fn check_zone(&self) -> Result<()> {
+        for (flag, name, bytes_max) in [
+            ("--zone", &self.zone, ZONE_BYTES_MAX),
+            (
+                "--zone-from-node",
+                &self.zone_from_node,
+                HOST_NAME_BYTES_MAX,
+            ),
+        ] {
+            let Some(name) = name else { continue };
+            ensure!(
+                name.len() <= bytes_max && is_label(name),
+                "{flag} takes up to {bytes_max} letters and digits, with - _ or . between them, not {name:?}"
+            );
+        }
+        Ok(())
+    }
+
     fn check_tls(&self) -> Result<()> {
         ensure!(
             self.tls_cert.is_some() == self.tls_key.is_some(),
@@ -627,6 +671,7 @@ impl Config {
     fn check(&self) -> Result<()> {
         self.check_orchestrator()?;
         self.check_mesh()?;
+        self.check_zone()?;
         self.check_tls()?;
         if let Some(dir) = &self.files_dir {
             ensure!(
@@ -687,6 +732,13 @@ fn is_host_and_port(address: &str) -> bool {
     address
         .rsplit_once(':')
         .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
+}
+
+fn is_label(name: &str) -> bool {
+    let is_plain = |c: char| c.is_ascii_alphanumeric();
+    name.starts_with(is_plain)
+        && name.ends_with(is_plain)
+        && name.chars().all(|c| is_plain(c) || "-_.".contains(c))
 }
 
 #[cfg(test)]

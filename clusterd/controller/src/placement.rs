@@ -10,6 +10,9 @@
 //! A replica of several processes gets a node for each at once, or waits. It never moves: where a
 //! replica of one process would, it gets a successor.
 //!
+//! No zone gets a majority of the voters, and replicas share as few zones as possible. Only for
+//! that do working voters and replicas move; `survival` says whether it is enough.
+//!
 //! A CLUSTER gets its first placement when there is a node to place it on. Its group must not be
 //! started before that, because the first placement also determines its first voters.
 
@@ -17,6 +20,7 @@ mod leaving;
 mod nodes;
 mod replicas;
 mod size;
+mod survival;
 #[cfg(test)]
 mod tests;
 mod unled;
@@ -30,6 +34,7 @@ use repr::{ClusterId, NodeId, ReplicaId};
 use state::{Command, Placement, State};
 
 pub use leaving::{Handovers, PATIENCE, ReplicaReport, replace_replica};
+pub use survival::{Survival, ZoneReport, zone_reports};
 pub use unled::LeaderlessGroups;
 
 use nodes::Nodes;
@@ -79,6 +84,7 @@ pub fn decide(state: &State, liveness: &Liveness) -> Vec<Command> {
             .or_else(|| leaving::replace(state, cluster, &nodes))
             .or_else(|| place(state, cluster, headless, &mut nodes))
             .or_else(|| leaving::dismiss(state, cluster, liveness, &nodes))
+            .or_else(|| leaving::spread_over_zones(state, cluster, &nodes))
     });
     steps.collect()
 }

@@ -33,7 +33,7 @@ use system_catalog::BuiltinCtx;
 use system_catalog::table::Table;
 
 /// Relations that [show activity](shows_activity), besides statistics and statuses.
-const ACTIVITY_RELATIONS: [&str; 22] = [
+const ACTIVITY_RELATIONS: [&str; 23] = [
     "mz_wallclock_global_lag",
     "mz_cluster_replica_status_history",
     "mz_pooled_replicas",
@@ -52,6 +52,7 @@ const ACTIVITY_RELATIONS: [&str; 22] = [
     "mz_object_lag",
     "mz_frontiers",
     "mz_node_liveness",
+    "mz_zones",
     "mz_groups",
     "mz_cluster_leaders",
     "mz_cluster_replica_processes",
@@ -149,6 +150,7 @@ fn node_rows(
         "mz_frontiers" => frontier_rows(attempt.adapter, catalog, view, &mut table),
         "mz_node_liveness" => node::liveness(attempt.adapter, &view.state, &mut table),
         "mz_pooled_replicas" => node::pooled_replicas(&view.state, &mut table),
+        "mz_zones" => node::zones(attempt.adapter, &mut table),
         "mz_groups" => node::groups(attempt.adapter, catalog, &mut table),
         "mz_cluster_replica_sizes" => node::replica_sizes(attempt.adapter, &mut table),
         "mz_cluster_leaders" => node::cluster_leaders(attempt.adapter, &mut table),

@@ -441,7 +441,8 @@ impl Clusters {
         let state = self.shared.env.storage().view();
         let active = state.members().active_core_nodes().count();
         // Nodes that have been admitted but have not started yet will vote, too.
-        let voters_min = controller::placement::voters_among(active);
+        let voters_min =
+            controller::placement::voters_among(active).min(state.members().voters_max());
         let formed = !sites.is_empty() && sites.iter().all(|site| site.is_formed(voters_min));
         let waited = self.shared.host.clock.now().since(began);
         if formed || waited >= FORMED_WITHIN {

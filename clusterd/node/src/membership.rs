@@ -4,7 +4,7 @@
 //! group, the placement of CLUSTERs, and the leases of dead gateways. [`neighbours`] tracks the
 //! health of the other nodes; [`keys`] tells the mesh which key each of them has; [`level`] enables
 //! the features of a new release once all nodes run it; [`seek`] finds nodes whose address has
-//! changed.
+//! changed; [`zones`] reports whether a zone could be lost.
 
 pub mod keys;
 pub mod leases;
@@ -13,5 +13,6 @@ pub mod members;
 pub mod neighbours;
 pub mod placement;
 pub mod seek;
+pub mod zones;
 
 pub use neighbours::Neighbours;

@@ -69,6 +69,8 @@ pub struct Service {
     pub cpu_millis: u32,
     pub memory_bytes: u64,
     pub disk_bytes: u64,
+    /// The zone in which the node should run, if there is room. It never changes.
+    pub zone: Option<String>,
     /// Flags that follow from the size. The orchestrator adds those for files and addresses.
     pub args: Vec<String>,
     /// The mesh addresses of the core nodes, for an orchestrator that has no name for them.
@@ -91,6 +93,8 @@ pub struct ServiceStatus {
     pub is_complete: bool,
     /// A new service would run another image or template. False while core nodes are being upgraded.
     pub is_outdated: bool,
+    /// The [`Service::zone`] with which it was applied.
+    pub zone: Option<String>,
     pub token: Option<TokenText>,
     /// Why its node does not run: no room, no image, out of memory.
     pub problem: Option<String>,

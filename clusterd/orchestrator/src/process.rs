@@ -22,6 +22,7 @@ use crate::{
 const CORES: &str = "cores";
 const PID: &str = "pid";
 const TOKEN: &str = "token";
+const ZONE: &str = "zone";
 const LOG: &str = "log";
 const REVISION: &str = "revision";
 
@@ -65,6 +66,7 @@ impl ProcessOrchestrator {
         Ok(ServiceStatus {
             is_complete: runs,
             is_outdated: runs && read(&dir.join(REVISION))?.is_some_and(|of| of != self.revision),
+            zone: read(&dir.join(ZONE))?,
             token: read(&dir.join(TOKEN))?.map(TokenText),
             problem: (!runs && log.exists())
                 .then(|| format!("its process has ended; see {}", log.display())),
@@ -74,10 +76,12 @@ impl ProcessOrchestrator {
     fn start(&self, service: &Service) -> io::Result<()> {
         let dir = self.dir.join(service.id.to_string());
         create_private_dir(&dir)?;
-        if let Some(TokenText(token)) = &service.token {
-            let temporary = dir.join("token.tmp");
-            fs::write(&temporary, token)?;
-            fs::rename(temporary, dir.join(TOKEN))?;
+        let token = service.token.as_ref().map(|TokenText(token)| token);
+        for (name, text) in [(ZONE, service.zone.as_ref()), (TOKEN, token)] {
+            let Some(text) = text else { continue };
+            let temporary = dir.join(format!("{name}.tmp"));
+            fs::write(&temporary, text)?;
+            fs::rename(temporary, dir.join(name))?;
         }
         let Some(lock) = claim(&dir)? else {
             return Ok(());
@@ -105,6 +109,7 @@ impl ProcessOrchestrator {
             .args(["--join", &service.peers.join(",")])
             .args(&self.args)
             .args(&service.args)
+            .args(service.zone.iter().map(|zone| format!("--zone={zone}")))
             .stdin(lock)
             .stdout(log.try_clone()?)
             .stderr(log)

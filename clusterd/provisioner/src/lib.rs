@@ -17,6 +17,7 @@ mod pool;
 mod slots;
 #[cfg(test)]
 mod tests;
+mod zones;
 
 pub use decide::Health;
 pub use driver::{Leader, Provisioner};

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | a replica in the catalog, without a node | commit a token, apply the service |
 //! | its node lost, drained, removed or outdated | replace the replica |
+//! | replicas that could be spread over more zones | replace one of them |
 //! | a node whose replica has ended | remove the node |
 //! | no such node any more | delete the services of ended replicas |
 
@@ -21,6 +22,7 @@ use repr::{ClusterId, NodeId, ReplicaId};
 use state::{Command, NodeOp, NodeStatus, State};
 
 use crate::decide::{Observation, Step, usable_hash};
+use crate::zones;
 
 /// A problem is part of the state.
 const PROBLEM_CHARS_MAX: usize = 500;
@@ -48,11 +50,16 @@ pub(crate) fn steps(observed: &Observation<'_>) -> Vec<Step> {
     // One, because it needs an unchanged catalog.
     steps.extend(state.catalog().clusters.values().find_map(|cluster| {
         let replica = failed_replica(observed, cluster)
-            .or_else(|| outdated_replica(state, listing, cluster))?;
+            .or_else(|| outdated_replica(state, listing, cluster))
+            .or_else(|| {
+                zones::crowded_replica(observed, listing, cluster)
+                    .filter(|_| is_settled(state, cluster))
+            })?;
         Some(Step::Propose(replace_replica(state, cluster, replica)))
     }));
     steps.extend(wanted.into_iter().filter_map(|(id, (cluster, size))| {
-        start(state, listing, service(state, id, cluster, size))
+        let zone = zones::of_service(observed, listing, cluster, id);
+        start(state, listing, service(state, id, cluster, size, zone))
     }));
     steps
 }
@@ -80,13 +87,20 @@ pub(crate) fn node_of(state: &State, id: ServiceId) -> Option<NodeId> {
     state.members().services().get(&id)?.node
 }
 
-fn service(state: &State, id: ServiceId, cluster: ClusterId, size: &ReplicaSize) -> Service {
+fn service(
+    state: &State,
+    id: ServiceId,
+    cluster: ClusterId,
+    size: &ReplicaSize,
+    zone: Option<String>,
+) -> Service {
     Service {
         id,
         cluster,
         cpu_millis: size.cpu_millis,
         memory_bytes: size.memory_bytes,
         disk_bytes: size.disk_bytes,
+        zone,
         args: vec![
             format!("--memory-limit={}", size.node_memory_limit_bytes()),
             "--on-removal=wait".to_owned(),
@@ -162,17 +176,25 @@ fn outdated_replica(state: &State, listing: &Listing, cluster: &Cluster) -> Opti
     if BTreeSet::from_iter(state.members().core_nodes().map(|node| &node.version)).len() > 1 {
         return None;
     }
-    let waits = |replica: &ReplicaId| {
-        state
-            .members()
-            .replica_nodes(cluster.id, *replica)
-            .is_empty()
-    };
-    let is_settled =
-        state.members().leaving(cluster.id).next().is_none() && !cluster.replicas.iter().any(waits);
     let services = state.catalog().services_of(cluster.id);
     let outdated = services.filter(|id| listing.services.get(id).is_some_and(|of| of.is_outdated));
     outdated
         .map(|id| id.replica)
-        .find(|replica| is_settled || waits(replica))
+        .find(|replica| is_settled(state, cluster) || waits(state, cluster, *replica))
+}
+
+/// Whether all replicas of the CLUSTER have their nodes, and none is leaving.
+fn is_settled(state: &State, cluster: &Cluster) -> bool {
+    state.members().leaving(cluster.id).next().is_none()
+        && !cluster
+            .replicas
+            .iter()
+            .any(|replica| waits(state, cluster, *replica))
+}
+
+fn waits(state: &State, cluster: &Cluster, replica: ReplicaId) -> bool {
+    state
+        .members()
+        .replica_nodes(cluster.id, replica)
+        .is_empty()
 }

@@ -1,5 +1,6 @@
 //! Turns an open data directory into a running member of its environment.
 
+use super::location::Location;
 use super::{certificate, election};
 use anyhow::{Context, Result, anyhow, bail};
 use bootstrap::{Member, REPAIR};
@@ -39,13 +40,14 @@ const UNKNOWN_MEMORY_BYTES: u64 = 4 << 30;
 /// Time for another node to answer a ping.
 const LOST_WITHIN: Duration = Duration::from_secs(1);
 
-/// The addresses and version that this node announces to the others.
+/// The addresses, version and location that this node announces to the others.
 pub(super) struct NodeAnnouncement {
     pub gateway: Gateway,
     pub mesh_addr: String,
     pub sql_addr: String,
     pub http_addr: String,
     pub version: String,
+    pub location: Location,
 }
 
 fn storage_config(config: &Config, open_files: usize) -> Result<StorageConfig> {
@@ -192,9 +194,14 @@ impl NodeAnnouncer<'_> {
             sql_addr,
             http_addr,
             version,
+            location,
         } = place;
         await_admission(env, gateway.node).await?;
         self.propose(&Command::GatewayStarted { gateway }).await?;
+        // A node gets replicas as soon as it has started, so its zone comes first.
+        if let Some(locate) = location.due(&env.storage().view()) {
+            accepted(self.propose(&locate).await?)?;
+        }
         let started = NodeOp::Started {
             node: gateway.node,
             incarnation: gateway.incarnation,

@@ -57,6 +57,7 @@ mod expiry;
 pub mod generator;
 mod join;
 mod listeners;
+mod location;
 pub mod log;
 mod passwords;
 mod provision;
@@ -191,12 +192,14 @@ impl Server {
         drop(host.spawn.spawn("level", Box::pin(level)));
         env.share_commits(committer.clone());
         env.serve();
+        let location = location::Location::new(&config, gateway);
         let place = environment::NodeAnnouncement {
             gateway,
             mesh_addr: advertised,
             sql_addr: front.sql.to_string(),
             http_addr: front.http.to_string(),
             version: config.announced_version(),
+            location: location.clone(),
         };
         let mut removal = Removal::new(&env, &host, refusal);
         let introduction = NodeAnnouncer {
@@ -273,6 +276,8 @@ impl Server {
             "raise-level",
             Box::pin(level::run(Arc::clone(&env), host.clone())),
         );
+        let announce = location::announce(location, Arc::clone(&env), host.clone());
+        spawn("location", Box::pin(announce));
         let end_leases = leases::run(Arc::clone(&env), host.clone(), neighbours);
         spawn("leases", Box::pin(end_leases));
         spawn("placement", Box::pin(place));

@@ -53,6 +53,7 @@ pub async fn run(adapter: Arc<Adapter>) {
     for round in 0u64.. {
         if round.is_multiple_of(STORAGE_ROUNDS) {
             node::maintenance::status::update_metrics(&adapter.env);
+            node::membership::zones::update_metrics(&adapter.env);
         }
         detector.observe(&adapter);
         sampler.sample_if_due(&adapter);

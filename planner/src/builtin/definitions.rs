@@ -533,6 +533,8 @@ pub(super) const MZ_INTERNAL: &str = "
     id text, expires_at timestamptz?, used_by int8?
 12255 r mz_node_liveness
     node_id int8, role text, reachable bool, silent_seconds float8?, round_trip_seconds float8?, applied_index int8?
+12430 r mz_zones since 4
+    zone text?, node_ids _int8, survives_loss bool?, at_risk text?, warning text?
 12256 r mz_groups
     name text, cluster_id int8?, incarnation int8?, leader int8?, term int8, voters _int8, members _int8, last_index int8?,
     committed_index int8?, applied_index int8?

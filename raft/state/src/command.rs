@@ -212,6 +212,13 @@ pub enum NodeOp {
     },
     /// Lets a join token expire now, unless it was used. From feature level 3 on.
     RevokeToken { hash: TokenHash },
+    /// Records a node's `--zone` and `--prefer-leader`. Refused like [`NodeOp::Started`]. Needs
+    /// [`repr::Feature::Zones`].
+    SetLocation {
+        gateway: Gateway,
+        zone: Option<String>,
+        prefers_leader: bool,
+    },
 }
 
 /// Identifies one attempt to write. A retry after an unknown outcome uses the same token, so that

@@ -34,8 +34,10 @@ pub mod progress;
 pub mod state;
 #[cfg(test)]
 mod tests;
+mod zones;
 
 pub use command::{Batch, Command, NodeOp, Outcome, Txn};
 pub use new_keys::NewKeys;
 pub use node::{Authority, JoinToken, Leaving, Node, NodeStatus, Placement, ProcessNodes};
 pub use state::{Applied, Changes, ReadError, Signal, State};
+pub use zones::Zones;

@@ -95,6 +95,18 @@ impl Script {
                     .stop(&self.sim)
                     .await;
             }
+            // sources NODE: the nodes that it asks first for the parts that it lacks.
+            "sources" => {
+                let env = &self.sim.life(self.id(args.next_pos())?)?.env;
+                let state = env.storage().view();
+                let lacking = state
+                    .parts()
+                    .values()
+                    .filter(|listed| !listed.holders.contains(&env.node()));
+                let first =
+                    lacking.map(|listed| node::env::transfer::sources(env, listed.part.id)[0].0);
+                return Ok(format!("{:?}", BTreeSet::from_iter(first)));
+            }
             // share PERCENT: whether no node holds more of the bytes of all parts.
             "share" => {
                 let most: f64 = number(args.next_pos())?;

@@ -28,7 +28,7 @@ const RELATIONS: &str = "
 const PLAIN_COLUMNS: &str = "backend_type cluster command dependency_id event_type from_id http_addr id kind lane last_error \
     locktype mesh_addr message mode name object_id object_name object_type on_id phase position privileges \
     referenced_object_id replica role slot sorted_by source_id sql_addr state status strategy type version wait_event \
-    wait_event_type waiting_for warning";
+    wait_event_type waiting_for warning zone at_risk";
 const PLAIN_TYPES: [Type; 9] = [
     Type::BOOL,
     Type::INT2,

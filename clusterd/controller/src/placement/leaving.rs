@@ -1,6 +1,6 @@
 //! Replicas that are being replaced: those on a draining node or on one that PLACEMENT does not
-//! allow, those with another number of processes or workers, surplus ones, and those of several
-//! processes that have lost a node.
+//! allow, those with another number of processes or workers, surplus ones, those of several
+//! processes that have lost a node, and those that share a zone without need.
 //!
 //! The successor is built before the old replica goes. A leaving replica is no longer in the
 //! catalog, but it runs and answers until every replica that stays is *level*: able to serve
@@ -182,6 +182,38 @@ pub(super) fn replace(state: &State, cluster: &Cluster, nodes: &Nodes) -> Option
     };
     let replaced = cluster.replicas.iter().find(|replica| goes(replica))?;
     Some(replace_replica(state, cluster, *replaced))
+}
+
+/// Replaces a replica whose successor would share fewer zones with the other replicas, if nothing
+/// else is going on in the CLUSTER. Each replacement lowers the total overlap, so there is a last one.
+pub(super) fn spread_over_zones(
+    state: &State,
+    cluster: &Cluster,
+    nodes: &Nodes,
+) -> Option<Command> {
+    let members = state.members();
+    let placement = members.placements().get(&cluster.id)?;
+    let hosts = |replica: &ReplicaId| members.replica_nodes(cluster.id, *replica);
+    let is_settled = members.leaving(cluster.id).next().is_none()
+        && placement.replicas.len() == cluster.replicas.len()
+        && cluster
+            .replicas
+            .iter()
+            .flat_map(hosts)
+            .all(|node| nodes.is_ready(*node));
+    if !is_settled || nodes.is_pooled(cluster.id) {
+        return None;
+    }
+    let crowded = cluster.replicas.iter().rfind(|replica| {
+        let mut others = Placement::clone(placement);
+        others.replicas.remove(*replica);
+        let overlap = nodes.zone_overlap(hosts(replica), &others);
+        overlap > 0
+            && nodes
+                .for_replica(cluster.id, &others)
+                .is_some_and(|new| nodes.zone_overlap(&new, &others) < overlap)
+    })?;
+    Some(replace_replica(state, cluster, *crowded))
 }
 
 /// Gives a replica a successor, unless the catalog has changed since this state.

@@ -1,12 +1,13 @@
 //! Availability and load of the nodes.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use catalog::Catalog;
 use catalog::size::ServiceId;
 use repr::{ClusterId, NodeId, ReplicaId};
-use state::{NodeStatus, Placement, ProcessNodes, State};
+use state::{NodeStatus, Placement, ProcessNodes, State, Zones};
 
 use super::{GRACE, Liveness};
 
@@ -30,6 +31,8 @@ pub(super) struct Nodes {
     catalog: Arc<Catalog>,
     availability: BTreeMap<NodeId, Availability>,
     core: BTreeSet<NodeId>,
+    zones: Zones,
+    voters_max: usize,
     services: BTreeMap<ServiceId, NodeId>,
     /// Includes the replicas that are being placed.
     processes: ProcessNodes,
@@ -54,6 +57,8 @@ impl Nodes {
             catalog: Arc::clone(state.catalog()),
             availability: availability.collect(),
             core: state.members().core_nodes().map(|node| node.id).collect(),
+            zones: state.members().zones().clone(),
+            voters_max: state.members().voters_max(),
             services: state
                 .members()
                 .services()
@@ -89,12 +94,24 @@ impl Nodes {
             .unwrap_or(Availability::Gone)
     }
 
+    pub(super) fn is_ready(&self, node: NodeId) -> bool {
+        self.availability(node) == Availability::Ready
+    }
+
+    pub(super) fn zones(&self) -> &Zones {
+        &self.zones
+    }
+
+    pub(super) fn voters_max(&self) -> usize {
+        self.voters_max
+    }
+
     /// Without pool nodes.
     fn ready(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.core
             .iter()
             .copied()
-            .filter(|node| self.availability(*node) == Availability::Ready)
+            .filter(|node| self.is_ready(*node))
     }
 
     /// The replicas of such a CLUSTER never move. Crate `provisioner` replaces them.
@@ -110,7 +127,7 @@ impl Nodes {
     ) -> Option<Vec<NodeId>> {
         let ready = |process| {
             let node = *self.services.get(&ServiceId { replica, process })?;
-            (self.availability(node) == Availability::Ready).then_some(node)
+            self.is_ready(node).then_some(node)
         };
         (0..self.catalog.processes_of(cluster)).map(ready).collect()
     }
@@ -127,16 +144,45 @@ impl Nodes {
 
     /// The nodes that run processes of these replicas, each with the number of its process.
     fn hosts(&self, placement: &Placement) -> BTreeMap<NodeId, usize> {
-        let hosts = placement.replicas.iter().flat_map(|(replica, first)| {
-            let all = self.processes.get(replica);
-            let all = all.map_or(std::slice::from_ref(first), Vec::as_slice);
-            all.iter().copied().zip(0..)
-        });
-        hosts.collect()
+        self.hosts_by_replica(placement)
+            .flat_map(|all| all.iter().copied().zip(0..))
+            .collect()
     }
 
-    /// A node for each process of a new replica of this CLUSTER: of the ready and allowed nodes
-    /// without one, those with the fewest replicas.
+    fn hosts_by_replica<'a>(
+        &'a self,
+        placement: &'a Placement,
+    ) -> impl Iterator<Item = &'a [NodeId]> {
+        placement.replicas.iter().map(|(replica, first)| {
+            let all = self.processes.get(replica);
+            all.map_or(std::slice::from_ref(first), Vec::as_slice)
+        })
+    }
+
+    /// For each zone of these nodes, the replicas that have a process there, added up. Processes
+    /// that are about to be replaced do not count.
+    pub(super) fn zone_overlap(&self, hosts: &[NodeId], others: &Placement) -> usize {
+        let stays = |node: NodeId| match self.availability(node) {
+            Availability::Ready | Availability::Silent => true,
+            Availability::Draining | Availability::Lost | Availability::Gone => false,
+        };
+        let replicas_in = |zone| {
+            let is_there = |node: &NodeId| self.zones.of(*node) == Some(zone) && stays(*node);
+            self.hosts_by_replica(others)
+                .filter(|all| all.iter().any(is_there))
+                .count()
+        };
+        self.zones
+            .group(hosts.iter().copied())
+            .into_keys()
+            .flatten()
+            .map(replicas_in)
+            .sum()
+    }
+
+    /// A node for each process of a new replica of this CLUSTER, of the ready and allowed nodes
+    /// without one. They are away from the zones of the other replicas, then in few zones, because a
+    /// replica fails with any of its processes, and then have the fewest replicas.
     pub(super) fn for_replica(
         &self,
         cluster: ClusterId,
@@ -145,9 +191,26 @@ impl Nodes {
         let taken = self.hosts(placement);
         let takes = |node: &NodeId| !taken.contains_key(node) && self.allows(cluster, *node);
         let mut free: Vec<NodeId> = self.ready().filter(takes).collect();
-        free.sort_by_key(|node| (self.replicas.get(node).copied().unwrap_or(0), *node));
+        let load = |node: &NodeId| self.replicas.get(node).copied().unwrap_or(0);
+        free.sort_by_key(|node| (load(node), *node));
         let processes = self.catalog.processes_of(cluster) as usize;
-        free.get(..processes).map(<[NodeId]>::to_vec)
+        let mut by_zone = Vec::from_iter(self.zones.group(free).into_values());
+        by_zone.sort_by_key(|nodes| (self.zone_overlap(nodes, placement), Reverse(nodes.len())));
+        let across_zones = by_zone.concat();
+        let choices = by_zone
+            .iter()
+            .chain([&across_zones])
+            .filter_map(|nodes| nodes.get(..processes));
+        let best = choices.min_by_key(|hosts| {
+            let zones = self.zones.group(hosts.iter().copied()).len();
+            (
+                self.zone_overlap(hosts, placement),
+                zones,
+                hosts.iter().map(load).sum::<usize>(),
+                *hosts,
+            )
+        });
+        best.map(<[NodeId]>::to_vec)
     }
 
     /// Ready nodes that are not voters of this group yet, best first: those with process 0 of a

@@ -1,7 +1,7 @@
 //! Scripts in `tests/placement`, one per property: events, and the steps that are proposed until
 //! nothing changes any more.
 
-use super::{GRACE, Handovers, Liveness, decide, voters_among};
+use super::{GRACE, Handovers, Liveness, Survival, decide, voters_among, zone_reports};
 use catalog::session::{Gateway, Session};
 use catalog::{Cluster, DEFAULT_CLUSTER};
 use goldenscript::Context;
@@ -76,6 +76,35 @@ impl World {
             http_addr: String::new(),
             version: String::new(),
         }));
+    }
+
+    fn locate(&mut self, node: NodeId, zone: &str) {
+        self.apply(&Command::Node(NodeOp::SetLocation {
+            gateway: Gateway {
+                node,
+                incarnation: 1,
+            },
+            zone: (zone != "none").then(|| zone.to_owned()),
+            prefers_leader: false,
+        }));
+    }
+
+    /// ENV is taken to have the voters of quickstart.
+    fn zone_reports(&self) -> Vec<super::ZoneReport<'_>> {
+        let voters = &self.state.members().placements()[&DEFAULT_CLUSTER].voters;
+        let silent = self.liveness.unreachable.keys().copied().collect();
+        zone_reports(&self.state, voters, &silent)
+    }
+
+    /// Gives the nodes these zones in the order of their ids, and adds those that are missing.
+    fn set_zones<'a>(&mut self, zones: impl IntoIterator<Item = &'a str>) {
+        for (zone, node) in zones.into_iter().zip((1..).map(NodeId)) {
+            if node == self.state.members().next_node_id() {
+                self.admit();
+                self.start(node);
+            }
+            self.locate(node, zone);
+        }
     }
 
     fn status(&mut self, node: NodeId, status: NodeStatus) -> Vec<Outcome> {
@@ -322,7 +351,8 @@ impl World {
             let voters = &placement.voters;
             assert!(voters.len() % 2 == 1 && voters.len() <= 5, "{voters:?}");
             assert!(
-                voters.len() >= voters_among(ready.len()) || ready.is_empty(),
+                voters.len() >= voters_among(ready.len()).min(state.members().voters_max())
+                    || ready.is_empty(),
                 "{voters:?} of {ready:?}"
             );
             let there = voters.iter().filter(|node| !lost(node)).count();
@@ -348,6 +378,17 @@ impl goldenscript::Runner for World {
                 let node = self.admit();
                 self.start(node);
                 writeln!(output, "{node}")?;
+            }
+            // zones ZONE...: see `World::set_zones`.
+            "zones" => self.set_zones(std::iter::from_fn(|| args.next_pos())),
+            "survival" => {
+                for report in self.zone_reports() {
+                    let zone = report.zone.unwrap_or("none");
+                    writeln!(output, "{zone}: {:?}", report.survival)?;
+                    if let Some(warning) = report.warning {
+                        writeln!(output, "  {warning}")?;
+                    }
+                }
             }
             "start" => self.start(NodeId(args.next_pos().ok_or("a node")?.parse()?)),
             "drain" | "undrain" | "remove" => {
@@ -529,6 +570,7 @@ enum Event {
     Rebuild(u32),
     Spread(usize, u32),
     Allow(usize, BTreeSet<u64>),
+    Locate(u64, &'static str),
     Settle,
 }
 
@@ -542,6 +584,8 @@ fn event() -> impl Strategy<Value = Event> {
         1 => node.clone().prop_map(Event::Undrain),
         1 => node.clone().prop_map(Event::Remove),
         2 => (node.clone(), 1..120u64).prop_map(|(node, seconds)| Event::Silent(node, seconds)),
+        4 => (node.clone(), proptest::sample::select(vec!["a", "b", "c", "none"]))
+            .prop_map(|(node, zone)| Event::Locate(node, zone)),
         2 => node.prop_map(Event::Back),
         1 => (0..6u64).prop_map(Event::Create),
         1 => (1..5u64).prop_map(Event::Resize),
@@ -554,6 +598,28 @@ fn event() -> impl Strategy<Value = Event> {
 }
 
 proptest! {
+    #[test]
+    fn any_of_three_zones_can_be_lost_once_the_nodes_have_zones(
+        (processes, zones) in (1..4usize, 0..3usize, 0..3usize).prop_flat_map(|(least, a, b)| {
+            let zones = [vec!["a"; least + a], vec!["b"; least + b], vec!["c"; least]];
+            (1..=least as u32, Just(zones.concat()).prop_shuffle())
+        })
+    ) {
+        let mut world = World::new();
+        world.set_zones(vec!["none"; zones.len()]);
+        world.create(2);
+        world.create(3);
+        world.resize(DEFAULT_CLUSTER, 2);
+        world.spread(DEFAULT_CLUSTER, processes);
+        world.settle().unwrap();
+        world.set_zones(zones);
+        world.settle().unwrap();
+        world.check();
+        for report in world.zone_reports() {
+            prop_assert_eq!(report.survival, Survival::Survives);
+        }
+    }
+
     /// Whatever happens, placement reaches a stable state in which everything is placed as well as
     /// possible.
     #[test]
@@ -591,6 +657,7 @@ proptest! {
                         world.allow(cluster, nodes.into_iter().map(NodeId).collect());
                     }
                 }
+                Event::Locate(node, zone) => world.locate(NodeId(node), zone),
                 Event::Settle => drop(world.settle().unwrap()),
             }
         }

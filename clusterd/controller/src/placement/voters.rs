@@ -19,9 +19,13 @@ pub(super) fn choose(placement: &Placement, nodes: &Nodes) -> BTreeSet<NodeId> {
         voters: BTreeSet::new(),
         ..placement.clone()
     };
-    let candidates = nodes.for_votes(&anew);
-    let count = odd(candidates.len());
-    candidates.into_iter().take(count).collect()
+    best_of(nodes.for_votes(&anew), nodes)
+}
+
+/// As many voters as these nodes allow, spread over the zones.
+fn best_of(ranked: Vec<NodeId>, nodes: &Nodes) -> BTreeSet<NodeId> {
+    let count = odd(ranked.len().min(nodes.voters_max()));
+    BTreeSet::from_iter(nodes.zones().choose_voters(ranked, count))
 }
 
 /// The voters of a new group that replaces this one, if it has lost its majority and so can neither
@@ -46,7 +50,7 @@ pub(super) fn of_new_group(
     (!voters.is_empty()).then_some(voters)
 }
 
-/// Changes the voters by one step towards available nodes in the right number, if necessary.
+/// Changes the voters by one step towards available nodes in the right number and zones.
 pub(super) fn change(placement: &mut Placement, nodes: &Nodes) {
     let fresh = nodes.for_votes(placement);
     let with_availability = |wanted: &[Availability]| {
@@ -56,15 +60,24 @@ pub(super) fn change(placement: &mut Placement, nodes: &Nodes) {
     let leaving = with_availability(&[Availability::Gone])
         .or_else(|| with_availability(&[Availability::Draining]));
     let lost = with_availability(&[Availability::Lost]);
-    match (leaving.or(lost), fresh.first()) {
-        (Some(out), Some(in_its_place)) => {
+    match leaving.or(lost) {
+        Some(out) if !fresh.is_empty() => {
             placement.voters.remove(&out);
-            placement.voters.insert(*in_its_place);
+            add(placement, fresh, 1, nodes);
         }
-        (Some(_), None) if leaving.is_some() => shrink(placement, nodes),
+        Some(_) if leaving.is_some() => shrink(placement, nodes),
         // A lost voter without a replacement may come back, and the others have a majority.
-        (Some(_), None) => {}
-        (None, _) => grow(placement, fresh),
+        Some(_) => {}
+        // While a voter is silent, the majority may depend on each of the others.
+        None if with_availability(&[Availability::Silent]).is_some() => {
+            grow(placement, fresh, nodes)
+        }
+        None => {
+            let mut ranked = Vec::from_iter(placement.voters.iter().copied());
+            ranked.sort_by_key(|node| !placement.replicas.values().any(|host| host == node));
+            ranked.extend(fresh);
+            placement.voters = best_of(ranked, nodes);
+        }
     }
 }
 
@@ -90,10 +103,19 @@ fn shrink(placement: &mut Placement, nodes: &Nodes) {
     }
 }
 
-fn grow(placement: &mut Placement, fresh: Vec<NodeId>) {
-    let count = odd(placement.voters.len() + fresh.len());
+fn grow(placement: &mut Placement, fresh: Vec<NodeId>, nodes: &Nodes) {
+    let count = odd((placement.voters.len() + fresh.len()).min(nodes.voters_max()));
     let missing = count.saturating_sub(placement.voters.len());
-    placement.voters.extend(fresh.into_iter().take(missing));
+    add(placement, fresh, missing, nodes);
+}
+
+/// Adds this many of the fresh nodes, first those whose zones have votes to spare.
+fn add(placement: &mut Placement, fresh: Vec<NodeId>, count: usize, nodes: &Nodes) {
+    let voters = &mut placement.voters;
+    let ranked = voters.iter().copied().chain(fresh).collect();
+    let mut added = nodes.zones().choose_voters(ranked, voters.len() + count);
+    added.retain(|node| !voters.contains(node));
+    voters.extend(added.into_iter().take(count));
 }
 
 /// The number of voters for this number of nodes.

@@ -2,6 +2,7 @@
 //! CLUSTERs and network links.
 
 use catalog::Catalog;
+use controller::placement::Survival;
 use node::env::reports::Neighbour;
 use node::lead::{GroupInfo, ProcessState};
 use protocol::cluster::ReplicaProgress;
@@ -52,6 +53,28 @@ pub(super) fn liveness(adapter: &Adapter, state: &State, table: &mut Table) {
                 seconds(neighbour.and_then(|neighbour| neighbour.round_trip)),
             ),
             ("applied_index", maybe(applied)),
+        ]);
+    }
+}
+
+/// The zones, and what the loss of each would cost now.
+pub(super) fn zones(adapter: &Adapter, table: &mut Table) {
+    let (state, arena) = (adapter.env.storage().view(), RowArena::new());
+    for report in node::membership::zones::reports(&adapter.env, &state) {
+        let (survives, at_risk) = match &report.survival {
+            Survival::Survives => (Datum::TRUE, Datum::Null),
+            Survival::Unknown => (Datum::Null, Datum::Null),
+            Survival::Fails(lost) => (Datum::FALSE, Datum::String(lost)),
+        };
+        table.add(&[
+            ("zone", report.zone.map_or(Datum::Null, Datum::String)),
+            (
+                "node_ids",
+                numbers(report.nodes.iter().map(|node| node.0), &arena),
+            ),
+            ("survives_loss", survives),
+            ("at_risk", at_risk),
+            ("warning", report.warning.map_or(Datum::Null, Datum::String)),
         ]);
     }
 }

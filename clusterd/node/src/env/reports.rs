@@ -36,6 +36,16 @@ impl Env {
             .is_some_and(|of| of.silent_since.is_some())
     }
 
+    /// Whether all these nodes are in this node's zone, and answer.
+    pub fn are_nearby(&self, nodes: &[NodeId]) -> bool {
+        let state = self.storage().view();
+        let zones = state.members().zones();
+        !nodes.is_empty()
+            && nodes
+                .iter()
+                .all(|node| zones.are_same(*node, self.node()) && !self.is_silent(*node))
+    }
+
     /// A node's answer. Gives up after `within`, or soon after the node has failed a health check.
     pub async fn request_report(
         &self,

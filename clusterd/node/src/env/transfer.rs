@@ -1,5 +1,6 @@
 //! Reads and copies parts between nodes.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -12,8 +13,8 @@ use protocol::cluster::{decode, encode};
 use protocol::part_files::{MESSAGE_BYTES_MAX, PartCall};
 use protocol::{Kind, Lane};
 use repr::{NodeId, SqlError, SqlState};
-use state::NodeStatus;
 use state::command::Holders;
+use state::{NodeStatus, State};
 use storage::{IncomingCopy, RemoteParts};
 
 use super::Env;
@@ -103,8 +104,9 @@ pub async fn call(env: &Env, node: NodeId, lane: Lane, call: &PartCall) -> Resul
     }
 }
 
-/// The other members, first those that answer and are known to have the part. The rest may have it,
-/// too: this node may lag, and the state no longer lists a part that was merged away.
+/// The other members, first those that answer and are known to have the part, and of these first
+/// those in this node's zone. The rest may have it, too: this node may lag, and the state no longer
+/// lists a part that was merged away.
 pub fn sources(env: &Env, id: PartId) -> Vec<NodeId> {
     let state = env.storage.view();
     let has = |node| {
@@ -122,7 +124,15 @@ pub fn sources(env: &Env, id: PartId) -> Vec<NodeId> {
         .map(|node| node.id)
         .filter(|node| *node != env.node())
         .collect();
-    nodes.sort_by_cached_key(|node| (env.is_silent(*node), !has(*node), id.hash_with(node.0)));
+    let is_near = |node| state.members().zones().are_same(node, env.node());
+    nodes.sort_by_cached_key(|node| {
+        (
+            env.is_silent(*node),
+            !has(*node),
+            !is_near(*node),
+            id.hash_with(node.0),
+        )
+    });
     nodes
 }
 
@@ -229,23 +239,19 @@ pub fn replicate<'a>(
     })
 }
 
-async fn replicate_once(
-    env: &Env,
-    part: &Arc<Part>,
-    holders: &mut std::collections::BTreeSet<NodeId>,
-) -> Result<()> {
+async fn replicate_once(env: &Env, part: &Arc<Part>, holders: &mut BTreeSet<NodeId>) -> Result<()> {
     let (copies, mut others) = {
         let state = env.storage.view();
         holders.retain(|node| state.members().counts_as_holder(*node));
-        let mut others = sources(env, part.id);
-        others.retain(|node| {
-            !holders.contains(node)
-                && state
-                    .members()
-                    .active_core_nodes()
-                    .any(|active| active == *node)
+        let mut others = Vec::from_iter(state.members().active_core_nodes());
+        others.retain(|node| *node != env.node() && !holders.contains(node));
+        others.sort_by_key(|node| {
+            (
+                env.is_silent(*node),
+                state.full_nodes().contains_key(node),
+                part.id.hash_with(node.0),
+            )
         });
-        others.sort_by_key(|node| (env.is_silent(*node), state.full_nodes().contains_key(node)));
         (state.members().durable_copies(), others)
     };
     let store = PartCall::Store(Arc::clone(part));
@@ -268,13 +274,11 @@ async fn replicate_once(
             .is_some_and(|node| node.status == NodeStatus::Draining)
     };
     let copies = copies.max(holders.iter().filter(|node| is_draining(node)).count() + 1);
-    while holders.len() < copies {
-        if others.is_empty() {
+    while let Some(asked) = next_holders(env, holders, &others, copies) {
+        if asked.is_empty() {
             return Err(failure);
         }
-        let asked: Vec<_> = others
-            .drain(..others.len().min(copies - holders.len()))
-            .collect();
+        others.retain(|node| !asked.contains(node));
         let answers = join_all(
             asked
                 .iter()
@@ -289,6 +293,45 @@ async fn replicate_once(
         }
     }
     Ok(())
+}
+
+/// The nodes of `others` that should be asked for a copy now, away from the zones of the holders.
+/// `None` if the part is durable.
+fn next_holders(
+    env: &Env,
+    holders: &BTreeSet<NodeId>,
+    others: &[NodeId],
+    copies: usize,
+) -> Option<Vec<NodeId>> {
+    let state = env.storage.view();
+    let zones = state.members().zones();
+    let mut ranked = Vec::from_iter(holders.iter().chain(others).copied());
+    zones.spread(&mut ranked, 1);
+    ranked.retain(|node| !holders.contains(node));
+    ranked.sort_by_key(|node| (env.is_silent(*node), state.full_nodes().contains_key(node)));
+    if holders.len() >= copies {
+        let zone = insufficient_zone(&state, holders)?;
+        ranked.retain(|node| zones.of(*node) != Some(zone));
+    }
+    ranked.truncate(copies.saturating_sub(holders.len()).max(1));
+    Some(ranked)
+}
+
+/// The zone of all holders, if the part has to wait for a copy in another one. With three zones a
+/// log entry needs two, so the wait costs no availability as long as two others have room.
+fn insufficient_zone<'a>(state: &'a State, holders: &BTreeSet<NodeId>) -> Option<&'a str> {
+    let zones = state.members().zones();
+    let zone = zones.of(*holders.first()?)?;
+    let takers = state.members().active_core_nodes().filter(|node| {
+        !state.full_nodes().contains_key(node) && !state.copy_policy().absent.contains(node)
+    });
+    let other_zones = zones
+        .group(takers)
+        .into_keys()
+        .flatten()
+        .filter(|other| *other != zone);
+    let is_confined = holders.iter().all(|node| zones.of(*node) == Some(zone));
+    (is_confined && other_zones.count() >= 2).then_some(zone)
 }
 
 struct MeshParts(Weak<Env>);

@@ -2,7 +2,7 @@
 //!
 //! A peek can go four ways. Each is tried when those before it do not answer soon:
 //! 1. the CLUSTER's leader, if it is this node: [`Lead::peek`];
-//! 2. a replica on this node: `local_replica`;
+//! 2. a replica on this node (`local_replica`), or else one in its zone;
 //! 3. the leader on another node: `leader_search` finds it, `remote_read` sends it the read;
 //! 4. replicas on other nodes, if the leader is silent.
 //!
@@ -90,13 +90,18 @@ impl LocalCluster {
         self.peek_local_replica_first(request).await
     }
 
-    /// Way 2; if there is no local replica or it is slow, also the next ones.
+    /// Way 2; if there is no such replica or it is slow, also the next ones.
     fn peek_local_replica_first<'a>(
         &'a self,
         request: &'a PeekRequest,
     ) -> BoxFuture<'a, Result<Rows>> {
         Box::pin(async move {
-            let here = self.peek_local_replica(request);
+            let here = async {
+                match self.peek_local_replica(request).await {
+                    Some(answer) => Some(answer),
+                    None => self.peek_replica_in_zone(request).await,
+                }
+            };
             tokio::pin!(here);
             let answer = tokio::select! {
                 biased;
@@ -113,6 +118,42 @@ impl LocalCluster {
                 },
             }
         })
+    }
+
+    /// Reads from a replica on other nodes of this zone. `None`: there is none that can answer, or
+    /// the leader is in this zone, and knows better which replica to ask.
+    async fn peek_replica_in_zone(&self, request: &PeekRequest) -> Option<Result<Rows>> {
+        let env = &self.shared.env;
+        let node = {
+            let state = env.storage().view();
+            let members = state.members();
+            members.zones().of(self.shared.node)?;
+            let replicas = members.placements().get(&self.cluster)?.replicas.keys();
+            let hosts = replicas.map(|replica| members.replica_nodes(self.cluster, *replica));
+            let nearby = Vec::from_iter(
+                hosts.filter(|hosts| !hosts.contains(&self.shared.node) && env.are_nearby(hosts)),
+            );
+            // Gateways choose different replicas.
+            nearby[(self.shared.node.0 as usize).checked_rem(nearby.len())?][0]
+        };
+        if env.are_nearby(self.known_leader().as_slice()) {
+            return None;
+        }
+        match send_read(&self.shared, node, &self.direct_call(request)).await {
+            RemoteAnswer::Rows(rows) => Some(Ok(rows)),
+            RemoteAnswer::Failed(error) => Some(Err(error)),
+            RemoteAnswer::Refused(_) | RemoteAnswer::NotLeader(_) | RemoteAnswer::NoAnswer => None,
+        }
+    }
+
+    /// The call with which a replica is read without the leader.
+    fn direct_call(&self, request: &PeekRequest) -> PeekCall {
+        let call = PeekCall::Direct {
+            cluster: self.cluster,
+            plan_hash: request.plan_hash,
+            read: read_of(request),
+        };
+        with_query(call, request)
     }
 
     /// Way 3; if the leader is silent, also way 4. For a relaxed read way 4 comes first.
@@ -171,12 +212,7 @@ impl LocalCluster {
             let me = self.shared.node;
             nodes.into_iter().filter(|node| *node != me).collect()
         };
-        let call = PeekCall::Direct {
-            cluster: self.cluster,
-            plan_hash: request.plan_hash,
-            read: read_of(request),
-        };
-        let call = with_query(call, request);
+        let call = self.direct_call(request);
         let send = |node| send_read(&self.shared, node, &call);
         let mut asked: FuturesUnordered<_> = nodes.into_iter().map(send).collect();
         // A node that has applied less of ENV's log than this one may never reach the read's

@@ -4,7 +4,7 @@
 //! only some are voters. The leader compares the nodes in S with the group's membership and makes
 //! one change at a time: a new node becomes a learner, caught-up learners become voters until there
 //! are enough, and a removed node leaves. A voter that is only silent stays a voter until another
-//! node can replace it.
+//! node can replace it. Votes also move to preferred leaders, and out of a zone that has a majority.
 
 use super::Neighbours;
 use crate::env::Env;
@@ -13,7 +13,7 @@ use host::Host;
 use mesh::Transport;
 use raft::{GroupStatus, Member};
 use repr::NodeId;
-use state::{Node, NodeStatus, State};
+use state::{Node, NodeStatus, State, Zones};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,47 +48,72 @@ enum VoterEligibility {
     Pool,
 }
 
+/// The inputs to the choice of voters that come from the nodes' flags.
+struct VoterPolicy<'a> {
+    zones: &'a Zones,
+    voters_max: usize,
+    preferred: BTreeSet<NodeId>,
+}
+
+impl VoterPolicy<'_> {
+    fn of(state: &State) -> VoterPolicy<'_> {
+        let members = state.members();
+        VoterPolicy {
+            zones: members.zones(),
+            voters_max: members.voters_max(),
+            preferred: members
+                .active_core_nodes()
+                .filter(|node| members.prefers_leader(*node))
+                .collect(),
+        }
+    }
+}
+
+/// The best voters. As far as zones allow, they are the preferred leaders, this leader, the other
+/// current voters (first those that answer), and then other nodes. Unfit voters stay only if there
+/// are no better candidates.
+fn choose_voters(
+    nodes: &BTreeMap<NodeId, VoterEligibility>,
+    policy: &VoterPolicy<'_>,
+    status: &GroupStatus,
+    me: NodeId,
+) -> BTreeSet<u64> {
+    let voter = |id: &NodeId| status.voters.contains(&id.0);
+    let good = |id: &NodeId| nodes[id] == VoterEligibility::Good;
+    let core = nodes.values().filter(|of| **of != VoterEligibility::Pool);
+    let wanted = env_voters(core.count()).min(policy.voters_max);
+    let mut ranked = Vec::from_iter(nodes.keys().copied());
+    ranked.retain(|id| good(id) || voter(id) && nodes[id] == VoterEligibility::Doubtful);
+    ranked.sort_by_key(|id| (*id != me, !voter(id), !good(id)));
+
+    let mut by_preference = ranked.clone();
+    by_preference.sort_by_key(|id| !policy.preferred.contains(id));
+    let spread = policy.zones.choose_voters(by_preference, wanted);
+    // The policy must not leave the majority to voters that are silent now.
+    let has_majority = spread.iter().filter(|id| good(id)).count() * 2 > spread.len();
+    let fit = if has_majority { spread } else { ranked };
+    let unfit = nodes
+        .keys()
+        .filter(|id| voter(id) && nodes[*id] == VoterEligibility::Unfit);
+    fit.iter()
+        .chain(unfit)
+        .take(wanted)
+        .map(|id| id.0)
+        .collect()
+}
+
 /// The next change, if one is needed. `nodes`: the nodes that should be members.
 fn next_change(
     nodes: &BTreeMap<NodeId, VoterEligibility>,
+    policy: &VoterPolicy<'_>,
     status: &GroupStatus,
     me: NodeId,
 ) -> Option<Change> {
     let member = |id: &NodeId| status.members.contains_key(&id.0);
-    let voter = |id: &NodeId| status.voters.contains(&id.0);
     if let Some(new) = nodes.keys().find(|id| !member(id)) {
         return Some(Change::Learner(*new));
     }
-    let good = |id: &NodeId| nodes[id] == VoterEligibility::Good;
-    let mut chosen: BTreeSet<u64> = BTreeSet::new();
-    // Preference: the leader, other current voters (first those that answer), other nodes; unfit voters only if there are no
-    // better candidates.
-    let fit = |id: &NodeId| {
-        matches!(
-            nodes[id],
-            VoterEligibility::Good | VoterEligibility::Doubtful
-        )
-    };
-    let by_rank: [&dyn Fn(&NodeId) -> bool; 5] = [
-        &|id| *id == me && fit(id),
-        &|id| voter(id) && good(id),
-        &|id| voter(id) && fit(id),
-        &|id| good(id),
-        &|id| voter(id) && nodes[id] != VoterEligibility::Older,
-    ];
-    let wanted = env_voters(
-        nodes
-            .values()
-            .filter(|of| **of != VoterEligibility::Pool)
-            .count(),
-    );
-    for rank in by_rank {
-        for id in nodes.keys().filter(|id| rank(id)) {
-            if chosen.len() < wanted {
-                chosen.insert(id.0);
-            }
-        }
-    }
+    let mut chosen = choose_voters(nodes, policy, status, me);
     // An even number of voters tolerates no more failures than the odd number below it.
     if chosen.len().is_multiple_of(2)
         && let Some(newest) = chosen
@@ -209,7 +234,7 @@ pub async fn run(env: Arc<Env>, host: Host, neighbours: Arc<Neighbours>) {
                 Some(silence.unwrap_or_default())
             });
             weigh(&env, &status, &mut nodes);
-            let change = next_change(&nodes, &status, env.node());
+            let change = next_change(&nodes, &VoterPolicy::of(&state), &status, env.node());
             let change = change.map(|change| with_leader(change, &status, env.node()));
             if let Some(successor) = successor(&nodes, change.as_ref(), &status, env.node()) {
                 tracing::info!(successor, "transferring the environment's leadership");
@@ -322,11 +347,59 @@ mod tests {
 
     fn next(nodes: &[(u64, VoterEligibility)], voters: &[u64], members: &[u64]) -> Option<Change> {
         let nodes = nodes.iter().map(|(id, fit)| (NodeId(*id), *fit)).collect();
-        next_change(&nodes, &status(voters, members), NodeId(1))
+        let policy = VoterPolicy {
+            zones: &Zones::default(),
+            voters_max: 5,
+            preferred: BTreeSet::new(),
+        };
+        next_change(&nodes, &policy, &status(voters, members), NodeId(1))
+    }
+
+    /// Each letter is the zone of a node. A capital one says that the node is silent.
+    fn next_in_zones(
+        letters: &str,
+        voters_max: usize,
+        preferred: &[u64],
+        voters: &[u64],
+    ) -> Option<Change> {
+        let all = || (1..).map(NodeId).zip(letters.chars());
+        let fitness = |zone: char| if zone.is_uppercase() { Doubtful } else { Good };
+        let nodes = all().map(|(id, zone)| (id, fitness(zone))).collect();
+        let policy = VoterPolicy {
+            zones: &all()
+                .map(|(id, zone)| (id, zone.to_lowercase().to_string()))
+                .collect(),
+            voters_max,
+            preferred: preferred.iter().copied().map(NodeId).collect(),
+        };
+        let members = Vec::from_iter(all().map(|(id, _)| id.0));
+        next_change(&nodes, &policy, &status(voters, &members), NodeId(1))
     }
 
     fn voters(ids: &[u64]) -> Option<Change> {
         Some(Change::Voters(ids.iter().copied().collect()))
+    }
+
+    #[test]
+    fn no_zone_keeps_a_majority() {
+        let (first, spread) = ([1, 2, 3, 4, 5], [1, 2, 4, 5, 7]);
+        assert_eq!(next_in_zones("aaabbbccc", 5, &[], &first), voters(&spread));
+        assert_eq!(next_in_zones("aaabbbccc", 5, &[], &spread), None);
+        assert_eq!(next_in_zones("aaaBBBccc", 5, &[], &spread), None);
+        assert_eq!(next_in_zones("aaabbb", 5, &[], &first), None);
+        assert_eq!(next_in_zones("aaabc", 3, &[], &first), voters(&[1, 4, 5]));
+        assert_eq!(next_in_zones("aaaBC", 3, &[], &first), voters(&[1, 2, 3]));
+    }
+
+    #[test]
+    fn preferred_leaders_vote_as_far_as_zones_allow() {
+        assert_eq!(
+            next_in_zones("abca", 5, &[4], &[1, 2, 3]),
+            voters(&[2, 3, 4])
+        );
+        assert_eq!(next_in_zones("abcc", 5, &[3, 4], &[1, 2, 3]), None);
+        assert_eq!(next_in_zones("abcC", 5, &[4], &[1, 2, 3]), None);
+        assert_eq!(next_in_zones("abcC", 5, &[4], &[1, 2, 4]), None);
     }
 
     #[test]

@@ -177,7 +177,11 @@ impl Connection {
             _ => "application/json",
         };
         let (group, namespace) = (kind.group_path(), &self.api.namespace);
-        let path = format!("{group}/namespaces/{namespace}/{kind}{suffix}");
+        let path = if kind == Kind::Node {
+            format!("{group}/{kind}{suffix}")
+        } else {
+            format!("{group}/namespaces/{namespace}/{kind}{suffix}")
+        };
         within(REQUEST_TIMEOUT, action, async {
             // The kubelet replaces the token before it expires.
             let token = account_file("token").await?;

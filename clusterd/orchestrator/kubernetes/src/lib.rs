@@ -93,6 +93,20 @@ impl Orchestrator for Kubernetes {
     }
 }
 
+/// The zone of a Node, if it has one.
+///
+/// # Errors
+/// If this process does not run in a pod that may read the Node.
+pub fn zone_of_node(name: &str) -> Call<'_, Option<String>> {
+    Box::pin(async move {
+        let mut api = Api::of_this_pod()?.connect().await?;
+        let node = api.get(object::Kind::Node, name).await?;
+        let node = node.ok_or_else(|| error(format!("get nodes/{name}"), Cause::Missing))?;
+        let zone = node.label(release::label::ZONE);
+        Ok(zone.filter(|zone| !zone.is_empty()).map(str::to_owned))
+    })
+}
+
 /// The source of an [`Error`].
 #[derive(Debug, thiserror::Error)]
 enum Cause {

@@ -12,6 +12,7 @@ pub enum Kind {
     Claim,
     ConfigMap,
     Event,
+    Node,
     Pod,
     Secret,
     StatefulSet,
@@ -22,7 +23,9 @@ impl Kind {
         match self {
             Kind::Budget => "/apis/policy/v1",
             Kind::StatefulSet => "/apis/apps/v1",
-            Kind::Claim | Kind::ConfigMap | Kind::Event | Kind::Pod | Kind::Secret => "/api/v1",
+            Kind::Claim | Kind::ConfigMap | Kind::Event | Kind::Node | Kind::Pod | Kind::Secret => {
+                "/api/v1"
+            }
         }
     }
 }
@@ -35,6 +38,7 @@ impl fmt::Display for Kind {
             Kind::Claim => "persistentvolumeclaims",
             Kind::ConfigMap => "configmaps",
             Kind::Event => "events",
+            Kind::Node => "nodes",
             Kind::Pod => "pods",
             Kind::Secret => "secrets",
             Kind::StatefulSet => "statefulsets",

@@ -51,6 +51,10 @@ impl PoolObjects {
         for id in ids {
             let mut status = ServiceStatus {
                 token: secrets.get(&id).and_then(|secret| secret.token(TOKEN_KEY)),
+                zone: kinds
+                    .iter()
+                    .find_map(|kind| kind.get(&id)?.label(label::PREFERRED_ZONE))
+                    .map(str::to_owned),
                 ..ServiceStatus::default()
             };
             if let Some(set) = sets.get(&id) {
@@ -166,6 +170,9 @@ impl PoolObjects {
     fn service_metadata(&self, core: &Object, service: &Service) -> Value {
         let mut metadata = self.metadata(&self.name(service.id), core, service);
         metadata["labels"][label::SERVICE] = service.id.to_string().into();
+        if let Some(zone) = &service.zone {
+            metadata["labels"][label::PREFERRED_ZONE] = zone.as_str().into();
+        }
         metadata
     }
 
@@ -224,7 +231,21 @@ fn pod(mut template: Value, service: &Service, metadata: &Value) -> Option<Value
         "requests": {"cpu": format!("{}m", service.cpu_millis), "memory": memory},
         "limits": {"memory": memory},
     });
+    if let Some(zone) = &service.zone {
+        prefer_zone(&mut template["spec"], zone);
+    }
     Some(template)
+}
+
+/// It is only a preference, so that a zone without room does not keep a replica from running.
+fn prefer_zone(spec: &mut Value, zone: &str) {
+    // This constraint would pull the processes of one replica apart.
+    if let Some(Value::Array(constraints)) = spec.get_mut("topologySpreadConstraints") {
+        constraints.retain(|constraint| constraint["topologyKey"] != label::ZONE);
+    }
+    let in_zone = json!({"key": label::ZONE, "operator": "In", "values": [zone]});
+    spec["affinity"]["nodeAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"] =
+        json!([{"weight": 100, "preference": {"matchExpressions": [in_zone]}}]);
 }
 
 fn is_outdated(set: &Object, core: &Object) -> bool {
@@ -239,6 +260,25 @@ fn is_outdated(set: &Object, core: &Object) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_preferred_zone_replaces_only_the_spreading_over_zones() {
+        let mut spec = json!({
+            "topologySpreadConstraints": [{"topologyKey": "host"}, {"topologyKey": label::ZONE}],
+            "affinity": {"podAntiAffinity": {}},
+        });
+        prefer_zone(&mut spec, "b");
+        assert_eq!(
+            spec["topologySpreadConstraints"],
+            json!([{"topologyKey": "host"}])
+        );
+        assert!(spec["affinity"]["podAntiAffinity"].is_object());
+        assert!(
+            spec["affinity"]["nodeAffinity"]
+                .to_string()
+                .contains(r#""values":["b"]"#)
+        );
+    }
 
     #[test]
     fn services_are_outdated_only_after_the_core_is_upgraded() {

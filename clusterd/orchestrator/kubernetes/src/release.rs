@@ -13,6 +13,10 @@ pub mod label {
     pub const ENVIRONMENT: &str = "clusterd/environment";
     pub const SERVICE: &str = "clusterd/service-id";
     pub const CLUSTER: &str = "clusterd/cluster-id";
+    /// The zone that the leader has chosen for a service.
+    pub const PREFERRED_ZONE: &str = "clusterd/preferred-zone";
+    /// The zone of a Node.
+    pub const ZONE: &str = "topology.kubernetes.io/zone";
 }
 
 /// Annotations of the core StatefulSet. There they change atomically with the template of its pods.

@@ -35,8 +35,10 @@ pub(super) fn listing_of(kind: ShowKind) -> Option<Listing> {
             like: "cluster",
         }),
         ShowKind::Nodes => Some(Listing {
-            query: "SELECT n.id AS node, n.status, l.role, l.reachable, n.sql_addr, n.http_addr, n.mesh_addr, n.version, n.kind \
-             FROM mz_catalog.mz_nodes n LEFT JOIN mz_internal.mz_node_liveness l ON n.id = l.node_id",
+            query: "SELECT n.id AS node, n.status, l.role, l.reachable, n.sql_addr, n.http_addr, n.mesh_addr, n.version, n.kind, \
+             z.zone, z.survives_loss AS survives_zone_loss \
+             FROM mz_catalog.mz_nodes n LEFT JOIN mz_internal.mz_node_liveness l ON n.id = l.node_id \
+             LEFT JOIN mz_internal.mz_zones z ON n.id = ANY (z.node_ids)",
             like: "n.sql_addr",
         }),
         ShowKind::Tables

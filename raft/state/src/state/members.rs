@@ -1,10 +1,12 @@
 //! Nodes, join tokens and placements: the members of the environment, and what runs where.
 
 mod keys;
+mod locations;
 mod pool;
 mod processes;
 mod snapshot;
 
+pub(super) use locations::Locations;
 pub(super) use pool::Pool;
 pub use pool::PoolService;
 
@@ -61,6 +63,9 @@ pub struct Members {
     /// A separate part of snapshots.
     #[serde(skip)]
     pool: Pool,
+    /// A separate part of snapshots.
+    #[serde(skip)]
+    locations: Locations,
 }
 
 /// By CLUSTER. A CLUSTER without leaving replicas has no entry.

@@ -51,6 +51,13 @@ impl State {
                 node.http_addr.clone_from(http_addr);
                 node.version.clone_from(version);
             }),
+            NodeOp::SetLocation {
+                gateway,
+                zone,
+                prefers_leader,
+            } => self
+                .members
+                .set_location(*gateway, zone.as_deref(), *prefers_leader),
             NodeOp::SetStatus { node, status } => self.set_node_status(*node, *status),
             NodeOp::Token { hash, expires_us } => {
                 self.members.add_token(*hash, *expires_us, self.last_ts)
@@ -94,6 +101,7 @@ impl State {
                 incarnation: u64::MAX,
             });
             self.members.forget_keys_of(id);
+            self.members.forget_location_of(id);
             Arc::make_mut(&mut self.manifest.rules).full.remove(&id);
         }
         Ok(())

@@ -5,6 +5,8 @@
 //! ranking for a few parts: it moves a part from the node with the most bytes of a table to the one
 //! with the fewest, until none is far above the mean. An override lasts as long as its part, so
 //! nothing moves back.
+//!
+//! Zones come before both: a part gets a second copy in a zone only if no further zone has room.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,6 +16,7 @@ use repr::{NodeId, ShardId};
 
 use super::manifest::ManifestRules;
 use super::{COPIES, ListedPart, State};
+use crate::Zones;
 
 /// A node may have this much more of a table than the mean.
 const TOLERANCE_PERCENT: u64 = 5;
@@ -34,6 +37,7 @@ pub struct BalanceInputs {
     parts_hash: u64,
     rules: Arc<ManifestRules>,
     nodes: Vec<NodeId>,
+    zones: Zones,
 }
 
 impl State {
@@ -46,6 +50,7 @@ impl State {
             parts_hash: hashes.fold(0, u64::wrapping_add),
             rules: Arc::clone(&self.manifest.rules),
             nodes: self.members.active_core_nodes().collect(),
+            zones: self.members.zones().clone(),
         }
     }
 
@@ -100,6 +105,8 @@ impl PartPlacement<'_> {
                 listed.part.id.hash_with(node.0),
             )
         });
+        self.state.members.zones().spread(&mut nodes, 1);
+        nodes.sort_by_key(lacks_room);
         if self.everywhere.contains(&listed.shard) {
             nodes.truncate(COPIES.max(nodes.partition_point(|node| !lacks_room(node))));
         } else {
@@ -139,9 +146,14 @@ impl PartPlacement<'_> {
         }
         let mut with_room = self.candidates.clone();
         with_room.retain(|node| !self.state.full_nodes().contains_key(node));
-        let moves = tables
-            .values_mut()
-            .flat_map(|parts| balance(parts, &with_room));
+        let groups = interchangeable(self.state.members.zones(), &self.candidates, &with_room);
+        let moves = tables.values_mut().flat_map(|parts| {
+            let mut moves = vec![];
+            for nodes in &groups {
+                moves.extend(balance(parts, nodes).take(MOVES_MAX));
+            }
+            moves
+        });
         for (id, nodes) in moves.take(MOVES_MAX) {
             if overrides.len() < OVERRIDES_MAX || overrides.contains_key(&id) {
                 overrides.insert(id, nodes);
@@ -149,6 +161,17 @@ impl PartPlacement<'_> {
         }
         overrides
     }
+}
+
+/// Groups of nodes with room between which a copy can move without getting closer to another one:
+/// each zone, and all nodes that share their zone with no other candidate.
+fn interchangeable(zones: &Zones, candidates: &[NodeId], with_room: &[NodeId]) -> Vec<Vec<NodeId>> {
+    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (zone, nodes) in zones.group(candidates.iter().copied()) {
+        let group = groups.entry(zone.filter(|_| nodes.len() > 1)).or_default();
+        group.extend(nodes.into_iter().filter(|node| with_room.contains(node)));
+    }
+    groups.into_values().collect()
 }
 
 struct PlacedPart {

@@ -12,7 +12,7 @@ mod rows;
 use super::key_uses::{KeyUse, TableUse};
 use super::locks::{Owner, Waiting};
 use super::manifest::ManifestRules;
-use super::members::{LeavingReplicas, Members, Pool};
+use super::members::{LeavingReplicas, Locations, Members, Pool};
 use super::{SequenceValue, State};
 use crate::audit::AuditEvent;
 use crate::command::{Outcome, Write as RowWrite};
@@ -197,6 +197,8 @@ enum Frame {
     Pool(Pool),
     /// One entry of [`Catalog::security`].
     Security(GlobalId, Arc<RelationSecurity>),
+    /// If a node has a zone or is a preferred leader. Comes after [`Frame::Members`].
+    Locations(Locations),
 }
 
 /// How many events one frame has.
@@ -321,6 +323,9 @@ impl State {
         }
         if *self.members.pool() != Pool::default() {
             frames.put(&Frame::Pool(self.members.pool().clone()))?;
+        }
+        if *self.members.locations() != Locations::default() {
+            frames.put(&Frame::Locations(self.members.locations().clone()))?;
         }
         if let Some(authority) = self.members.server_authority() {
             frames.put(&Frame::ServerAuthority(authority.clone()))?;

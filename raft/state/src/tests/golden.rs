@@ -493,6 +493,50 @@ fn the_pool_keeps_its_bytes() {
 }
 
 #[test]
+fn locations_keep_their_bytes_and_go_with_their_nodes() {
+    let node = NodeId(2);
+    let locate = Command::Node(NodeOp::SetLocation {
+        gateway: catalog::session::Gateway {
+            node,
+            incarnation: 3,
+        },
+        zone: Some("z".into()),
+        prefers_leader: true,
+    });
+    let commands = [
+        init(),
+        admit(NodeId(1), "a", None, 5),
+        admit(node, "b", None, 5),
+        locate.clone(),
+    ];
+    let mut state = State::new();
+    for (command, index) in commands.iter().zip(1..) {
+        state.apply(index, command);
+    }
+    let mut bytes = vec![];
+    state.write_snapshot(&mut bytes).unwrap();
+    let mut restored = State::read_snapshot(&mut &bytes[..]).unwrap();
+    assert_eq!(restored.members().zones().of(node), Some("z"));
+    assert!(restored.members().prefers_leader(node));
+    assert!(
+        state
+            .for_new_environment(2, 1, 3000)
+            .members()
+            .zones()
+            .is_empty()
+    );
+
+    let status = crate::NodeStatus::Removed;
+    restored.apply(5, &Command::Node(NodeOp::SetStatus { node, status }));
+    restored.apply(6, &locate);
+    assert!(restored.members().zones().is_empty() && !restored.members().prefers_leader(node));
+    assert_eq!(
+        (xxh3_64(&locate.encode()), xxh3_64(&bytes)),
+        (3122071866489966947, 2903862650695287522)
+    );
+}
+
+#[test]
 fn policies_keep_their_bytes() {
     use catalog::security::{Policy, PolicyCommand, RelationSecurity};
     let (mut state, relation) = (with_tables(), GlobalId(16384));

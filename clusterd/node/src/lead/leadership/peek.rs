@@ -234,7 +234,7 @@ impl Lead {
     }
 
     /// The replicas that can be asked, best first: those that have built everything, and among them
-    /// local ones; the rest in an order that distributes the reads.
+    /// local ones, then those in this node's zone; the rest in an order that distributes the reads.
     fn by_nearness(&self, id: PeekId) -> Vec<Route> {
         let mut routes = self.routes.all();
         if !routes.is_empty() {
@@ -242,6 +242,7 @@ impl Lead {
             routes.rotate_left(start);
         }
         let targets = self.targets.read();
+        let state = self.shared.env.storage().view();
         let (_, hydration) = &*self.hydration.lock();
         routes.sort_by_key(|route| {
             let lags = hydration.get(&route.replica);
@@ -250,7 +251,8 @@ impl Lead {
                 targets.get(&route.replica),
                 Some(Target::Local(_) | Target::Processes(_, Some(_)))
             );
-            (lags, !is_here)
+            let hosts = state.members().replica_nodes(self.cluster, route.replica);
+            (lags, !is_here, !self.shared.env.are_nearby(hosts))
         });
         routes
     }

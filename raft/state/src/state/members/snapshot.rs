@@ -1,6 +1,6 @@
 //! Members in backups and snapshots. Fields that serde skips have frames of their own.
 
-use super::{LeavingReplicas, Members, Pool};
+use super::{LeavingReplicas, Locations, Members, Pool};
 use crate::keys::Keys;
 use crate::node::{Authority, ProcessNodes};
 
@@ -19,6 +19,14 @@ impl Members {
 
     pub(in crate::state) fn pool(&self) -> &Pool {
         &self.pool
+    }
+
+    pub(in crate::state) fn locations(&self) -> &Locations {
+        &self.locations
+    }
+
+    pub(in crate::state) fn restore_locations(&mut self, locations: Locations) {
+        self.locations = locations;
     }
 
     pub(in crate::state) fn restore_server_authority(&mut self, authority: Authority) {

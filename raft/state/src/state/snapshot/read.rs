@@ -84,6 +84,7 @@ impl State {
                 Frame::AllowedNodes(allowed) => loader.catalog.allowed_nodes = allowed,
                 Frame::Processes(processes) => loader.catalog.processes = processes,
                 Frame::Sizes(sizes) => loader.catalog.sizes = sizes,
+                Frame::Locations(locations) => loader.members.restore_locations(locations),
                 Frame::Pool(pool) => loader.members.restore_pool(pool),
                 Frame::ProcessNodes(nodes) => loader.members.restore_processes(nodes),
                 Frame::Level(level) => loader.catalog.level = level,
