@@ -28,7 +28,7 @@ ALL_OPTIONS = [
     "monitoring.podMonitor.enabled=true,monitoring.podMonitor.tokenSecret=t,monitoring.rules.enabled=true,monitoring.dashboard.enabled=true",
 ]
 VALID = [[], [*ALL_OPTIONS, "backup.claim=b"], [*ALL_OPTIONS, "backup.s3Url=s3://b/p,backup.s3Secret=s,tls.secret=given"]]
-VALID.append(["enabled=true,ipv6=true,allowDegradedUpgrade=true,backup.enabled=true,backup.s3Url=s3://b,backup.serviceAccount=a"])
+VALID.append(["enabled=true,ipv6=true,core.zoneFromNode=true,allowDegradedUpgrade=true,backup.enabled=true,backup.s3Url=s3://b,backup.serviceAccount=a"])
 # With a word of the message.
 INVALID = {
     "replicas=0": "replicas",

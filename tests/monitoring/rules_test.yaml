@@ -338,6 +338,22 @@ tests:
         exp_samples:
           - {labels: '{alertname="ClusterdFewCopies", clusterd_environment="bad"}', value: 1}
 
+  - name: a zone stays critical, is relieved, or is the only one
+    interval: 1m
+    input_series:
+      - {series: 'clusterd_zones{clusterd_environment="bad", instance="n1"}', values: 2x40}
+      - {series: 'clusterd_critical_zones{clusterd_environment="bad", instance="n1"}', values: 1x40}
+      - {series: 'clusterd_zones{clusterd_environment="good", instance="n1"}', values: 3x40}
+      - {series: 'clusterd_critical_zones{clusterd_environment="good", instance="n1"}', values: 1x20 0x20}
+      - {series: 'clusterd_zones{clusterd_environment="single", instance="n1"}', values: 1x40}
+      - {series: 'clusterd_critical_zones{clusterd_environment="single", instance="n1"}', values: 1x40}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 29m, exp_samples: []}
+      - expr: *firing
+        eval_time: 31m
+        exp_samples:
+          - {labels: '{alertname="ClusterdCriticalZone", clusterd_environment="bad"}', value: 1}
+
   - name: 2% or 0.5% of statements are slow
     interval: 30s
     input_series:

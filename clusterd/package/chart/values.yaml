@@ -36,6 +36,9 @@ core:
   drainSeconds: 10
   # If pods cannot be spread evenly over hosts: DoNotSchedule or ScheduleAnyway.
   hostSpread: DoNotSchedule
+  # Before Kubernetes 1.35, pods have no label with their zone. This lets them read it from their Node,
+  # and adds a ClusterRole that may get Nodes.
+  zoneFromNode: false
   # Further flags, such as --memory-limit=4GB.
   extraArgs: []
   podAnnotations: {}

@@ -5,7 +5,7 @@ import { errorOf } from "../src/facts/health";
 import { isolated } from "../src/lib/values";
 import { neighbourhood } from "../src/pages/catalog/neighbourhood";
 import { MARK_MS, RecentChanges } from "../src/pages/live/recent-changes";
-import { objectProblems, storageProblems } from "../src/pages/overview/diagnosis";
+import { objectProblems, storageProblems, zoneProblems } from "../src/pages/overview/diagnosis";
 import { transactionAfter } from "../src/pages/sql/transaction";
 import { Patience } from "../src/server/patience";
 
@@ -102,4 +102,12 @@ test("damaged parts, and parts without any copy, are worse than too few copies",
     "warning: 3 parts of 1 table have too few copies",
   ]);
   assert.match(problems(0)[1] ?? "", /^bad/);
+});
+
+test("a critical zone is a problem unless it is the only one", () => {
+  const critical = { zone: "a", at_risk: "the majority of ENV", warning: "" };
+  const beside = (zone: string) =>
+    [...zoneProblems([critical, { zone, at_risk: "", warning: "look" }])].map(({ text }) => text);
+  assert.deepEqual(beside(""), ["look"]);
+  assert.deepEqual(beside("b"), ["the loss of zone a would cost the majority of ENV", "zone b: look"]);
 });

@@ -129,6 +129,14 @@ groups:
           summary: "Parts of {{ $labels.clusterd_environment }} have too few copies"
           description: A node is down or full, and no other takes its parts. mz_internal.mz_table_storage names the tables.
 
+      - alert: ClusterdCriticalZone
+        expr: max by (clusterd_environment) (clusterd_critical_zones and clusterd_zones > 1) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.clusterd_environment }} would not survive the loss of a zone"
+          description: mz_internal.mz_zones says what is at risk. Three zones need running nodes with free disk space.
+
       - alert: ClusterdDamagedParts
         expr: clusterd_damaged_parts > 0
         labels: {severity: critical}

@@ -83,6 +83,10 @@ securityContext:
 - name: POD_NAMESPACE
   valueFrom:
     fieldRef: {fieldPath: metadata.namespace}
+# Kubernetes copies this label from the Node since 1.35. Without it the variable is empty.
+- name: CLUSTERD_ZONE
+  valueFrom:
+    fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
 {{- end }}
 
 {{- define "clusterd.probes" -}}

@@ -92,6 +92,11 @@ spec:
           env:
             {{- include "clusterd.nodeEnv" . | nindent 12 }}
             - {name: CORE_STATEFULSET, value: {{ $name }}}
+            {{- if $core.zoneFromNode }}
+            - name: CLUSTERD_ZONE_FROM_NODE
+              valueFrom:
+                fieldRef: {fieldPath: spec.nodeName}
+            {{- end }}
             # Never set. It overrides the variable of 0.2.0's manifests, which an adoption by Helm would keep.
             - name: CLUSTERD_JOIN_TOKEN
               valueFrom:

@@ -29,6 +29,16 @@ export const nodes = query({
   },
 });
 
+export type Zone = RowOf<typeof zones>;
+export const zones = query({
+  title: "Zones",
+  everyMs: 10_000,
+  sql: `
+    SELECT zone, array_to_string(node_ids, ', ') AS nodes, survives_loss, at_risk, warning
+    FROM mz_internal.mz_zones ORDER BY zone`,
+  columns: { zone: text, nodes: text, survives_loss: boolean, at_risk: text, warning: text },
+});
+
 export const voters = query({
   title: "Whether this node has a majority",
   everyMs: 2000,

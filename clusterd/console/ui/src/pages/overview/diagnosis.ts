@@ -1,7 +1,7 @@
 // Turns facts into sentences about what is wrong.
 import { hasDataflow, type CatalogObject } from "../../facts/catalog";
 import type { Cause } from "../../facts/dataflows";
-import type { Cluster, Node, Process, Sample } from "../../facts/environment";
+import type { Cluster, Node, Process, Sample, Zone } from "../../facts/environment";
 import {
   buildProgress,
   errorOf,
@@ -49,6 +49,21 @@ export function* nodeProblems(nodes: Node[], samples: Sample[]): Generator<Probl
     }
     if ((free ?? Infinity) < DISK_BYTES_MIN)
       yield { tone: "warning", text: `node ${id} has only ${bytes(free)} of disk left` };
+  }
+}
+
+export function* zoneProblems(zones: Pick<Zone, "zone" | "at_risk" | "warning">[]): Generator<Problem> {
+  const known = zones.filter(({ zone }) => zone).length;
+  for (const { zone, at_risk, warning } of zones) {
+    // An environment in a single zone is not meant to survive its loss.
+    if (at_risk && known > 1) {
+      yield {
+        tone: "warning",
+        text: `the loss of zone ${zone} would cost ${at_risk}`,
+        hint: "Three zones need running nodes with free disk space.",
+      };
+    }
+    if (warning) yield { tone: "warning", text: zone ? `zone ${zone}: ${warning}` : warning };
   }
 }
 

@@ -1,16 +1,17 @@
 import { Page } from "../../components/layout";
-import { clusters, nodes, processes, samples } from "../../facts/environment";
+import { clusters, nodes, processes, samples, zones } from "../../facts/environment";
 import { nodeStorage } from "../../facts/storage";
 import { href } from "../../lib/route";
 import { useWatch } from "../../server/watch";
 import { Charts } from "./charts";
 import { Problems } from "./problems";
 import { NodesStorage } from "./storage";
-import { Clusters, Nodes, RoundTrips } from "./topology";
+import { Clusters, Nodes, RoundTrips, Zones } from "./topology";
 
 export function OverviewPage() {
   const environment = {
     nodes: useWatch(nodes),
+    zones: useWatch(zones),
     clusters: useWatch(clusters),
     processes: useWatch(processes),
     samples: useWatch(samples),
@@ -27,6 +28,7 @@ export function OverviewPage() {
     >
       <Problems {...environment} />
       <Nodes {...environment} />
+      <Zones {...environment} />
       <NodesStorage {...environment} />
       <div class="split">
         <Clusters {...environment} />

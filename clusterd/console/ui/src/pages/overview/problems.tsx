@@ -9,7 +9,14 @@ import { useStore } from "../../lib/store";
 import { connection } from "../../server/connection";
 import { useWatch } from "../../server/watch";
 import { useOtherDatabases } from "./databases";
-import { clusterProblems, nodeProblems, objectProblems, storageProblems, type Problem } from "./diagnosis";
+import {
+  clusterProblems,
+  nodeProblems,
+  objectProblems,
+  storageProblems,
+  zoneProblems,
+  type Problem,
+} from "./diagnosis";
 import { useReads } from "./reads";
 import { useUnderReplicated } from "./storage";
 import type { Environment } from "./topology";
@@ -64,7 +71,7 @@ function Reads({ round, error, start }: ReturnType<typeof useReads>) {
   );
 }
 
-function useProblems({ nodes, clusters, processes, samples, storage }: Environment, failedReads: Problem[]) {
+function useProblems({ nodes, zones, clusters, processes, samples, storage }: Environment, failedReads: Problem[]) {
   const connectors = useWatch(health.connectors);
   const underReplicated = useUnderReplicated(nodes.rows.every(({ reachable }) => reachable));
   const elsewhere = useOtherDatabases();
@@ -90,12 +97,14 @@ function useProblems({ nodes, clusters, processes, samples, storage }: Environme
     ...nodeProblems(nodes.rows, samples.rows),
     ...clusterProblems(clusters.rows, processes.rows),
     ...storageProblems(storage.rows, underReplicated.rows),
+    ...zoneProblems(zones.rows),
     ...failedReads,
     ...(objects.loading ? [] : objectProblems(facts)),
     ...elsewhere.problems,
   ];
   const needed = [
     nodes,
+    zones,
     clusters,
     processes,
     storage,

@@ -1,7 +1,7 @@
 import { Badge, Empty, Loaded } from "../../components/feedback";
 import { Card } from "../../components/layout";
 import { Table } from "../../components/table";
-import { roundTrips, type Cluster, type Node, type Process, type Sample } from "../../facts/environment";
+import { roundTrips, type Cluster, type Node, type Process, type Sample, type Zone } from "../../facts/environment";
 import type { NodeStorage } from "../../facts/storage";
 import { bytes, count, duration, percent } from "../../lib/format";
 import { groupBy } from "../../lib/values";
@@ -9,6 +9,7 @@ import { useWatch, type Watched } from "../../server/watch";
 
 export interface Environment {
   nodes: Watched<Node>;
+  zones: Watched<Zone>;
   clusters: Watched<Cluster>;
   processes: Watched<Process>;
   samples: Watched<Sample>;
@@ -43,6 +44,27 @@ export function Nodes({ nodes, samples }: Environment) {
 function NodeStatus({ reachable, status }: Node) {
   if (!reachable) return <Badge tone="bad">down</Badge>;
   return status === "active" ? <Badge tone="good">up</Badge> : <Badge tone="warning">{status}</Badge>;
+}
+
+export function Zones({ zones }: Environment) {
+  if (!zones.rows.some(({ zone }) => zone)) return null;
+  return (
+    <Card title="Zones">
+      <Table
+        rows={zones.rows}
+        columns={[
+          { title: "Zone", cell: ({ zone }) => (zone ? <strong>{zone}</strong> : "unknown") },
+          { title: "Nodes", value: ({ nodes }) => nodes },
+          { title: "Its loss is survived", cell: (zone) => <Survival {...zone} /> },
+          { title: "At risk", wide: true, value: ({ at_risk }) => at_risk },
+        ]}
+      />
+    </Card>
+  );
+}
+
+function Survival({ survives_loss, at_risk }: Zone) {
+  return survives_loss ? <Badge tone="good">yes</Badge> : <Badge tone="warning">{at_risk ? "no" : "unknown"}</Badge>;
 }
 
 export function Clusters({ clusters, processes }: Environment) {
