@@ -13,6 +13,9 @@
 //! too. The exchange lane is not probed: it takes the relay of the bulk lane, and a stream
 //! does so only if a direct ping fails as well.
 //!
+//! Only this layer knows the route of a message, so it also lengthens every timeout by an allowance
+//! for that route's round trip.
+//!
 //! What this is not: it sends nothing twice, and does not reroute what is in flight: a call over a
 //! link that breaks fails as it would without detours. There is at most one relay between two
 //! nodes. A stream that was opened through a relay stays there until it ends, even if the direct
@@ -34,6 +37,7 @@ use protocol::{Detour, Kind, Lane};
 use repr::NodeId;
 
 use crate::registry::Registry;
+use crate::round_trips::{RoundTripCache, allowance};
 use crate::stream::carry;
 use crate::{
     CallError, CallHandler, Caller, Delivery, LinkStats, Message, Refusal, Request, Stream,
@@ -56,6 +60,7 @@ struct Router {
     host: Host,
     /// How long a peer may take to answer a ping before other nodes are tried as relays.
     patience: Duration,
+    round_trips: RoundTripCache,
     /// Handlers of this node, for messages that others relay to it.
     registry: Registry,
     peers: Mutex<BTreeSet<NodeId>>,
@@ -88,6 +93,7 @@ impl DetourTransport {
             inner,
             host,
             patience,
+            round_trips: RoundTripCache::default(),
             registry: Registry::default(),
             peers: Mutex::default(),
             watched: RwLock::default(),
@@ -133,6 +139,18 @@ impl Router {
             Lane::Exchange => Lane::Bulk,
         };
         watched.get(&peer)?.vias[usize::from(probed.code())]
+    }
+
+    /// The round trip to a peer. The relay's own distance from the peer is not known, but is hardly
+    /// more than by way of this node.
+    fn round_trip(&self, peer: NodeId, via: Option<NodeId>) -> Duration {
+        let now = self.host.clock.now();
+        let direct = |node| self.round_trips.get(&*self.inner, node, now);
+        direct(peer) + via.map_or(Duration::ZERO, |via| 2 * direct(via))
+    }
+
+    fn allowance(&self, peer: NodeId, via: Option<NodeId>) -> Duration {
+        allowance(self.round_trip(peer, via))
     }
 
     fn change_watched<T>(&self, change: impl FnOnce(&mut HashMap<NodeId, Watched>) -> T) -> T {
@@ -216,29 +234,26 @@ impl Router {
 
     async fn way(&self, peer: NodeId, lane: Lane) -> Route {
         let clock = &*self.host.clock;
+        let patience = self.patience + self.allowance(peer, None);
         let is_heard = async {
-            let answered = ping(&*self.inner, clock, peer, lane, 2 * self.patience).await;
+            let answered = ping(&*self.inner, clock, peer, lane, 2 * patience).await;
             !answered.is_err_and(|error| is_unanswered(&error))
         };
         let (mut is_heard, mut round) = (pin!(is_heard), pin!(self.find_relay(peer, lane)));
         let heard = tokio::select! {
             biased;
             heard = &mut is_heard => Some(heard),
-            () = clock.sleep(self.patience) => None,
+            () = clock.sleep(patience) => None,
         };
         match heard {
             Some(true) => Route::Direct,
             Some(false) => round.await,
             // The peer may only be slow, and then it is slow through a relay as well.
             None => tokio::select! {
-                            biased;
-                            heard = is_heard => if heard {
-            Route::Direct
-            } else {
-            round.await
+                biased;
+                heard = is_heard => if heard { Route::Direct } else { round.await },
+                way = &mut round => way,
             },
-                            way = &mut round => way,
-                        },
         }
     }
 
@@ -266,7 +281,8 @@ impl Router {
     /// Whether a ping through `via` is answered.
     async fn is_reached(&self, via: NodeId, peer: NodeId, lane: Lane) -> bool {
         let ping = Message::new(lane, Kind::PING, Bytes::new());
-        let answer = self.call_via(via, peer, ping, 2 * self.patience).await;
+        let timeout = 2 * self.patience + self.allowance(peer, Some(via));
+        let answer = self.call_via(via, peer, ping, timeout).await;
         answer.is_ok()
     }
 
@@ -290,6 +306,7 @@ impl Router {
         message: Message,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Stream, CallError>> {
+        let timeout = timeout.saturating_add(self.allowance(to, via));
         let opening = match via {
             None => self.inner.open(to, message, timeout),
             Some(via) => self.inner.open(via, wrapped(to, None, message), timeout),
@@ -455,17 +472,17 @@ fn direct_error(error: CallError, to: NodeId) -> CallError {
 struct PendingCall {
     ways: Arc<Router>,
     to: NodeId,
-    since: Instant,
+    /// If the call is dropped after this time, the link may be down.
+    overdue: Instant,
     /// Whether the peer has answered; `None` while the call is in flight.
     heard: Option<bool>,
 }
 
 impl Drop for PendingCall {
     fn drop(&mut self) {
-        let waited = || self.ways.host.clock.now().since(self.since);
         let silent = match self.heard {
             Some(heard) => !heard,
-            None => waited() >= self.ways.patience / 4,
+            None => self.ways.host.clock.now() >= self.overdue,
         };
         if silent {
             self.ways.probe(self.to);
@@ -485,16 +502,19 @@ impl Transport for DetourTransport {
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Bytes, CallError>> {
         let ways = self.0.clone();
-        let call = match ways.via(to, message.lane) {
+        let via = ways.via(to, message.lane);
+        let allowance = ways.allowance(to, via);
+        let timeout = timeout.saturating_add(allowance);
+        let call = match via {
             None => ways.inner.call(to, message, timeout),
             Some(via) => ways.call_via(via, to, message, timeout),
         };
-        let since = ways.host.clock.now();
+        let overdue = ways.host.clock.now() + ways.patience / 4 + allowance;
         Box::pin(async move {
             let mut awaited = PendingCall {
                 ways,
                 to,
-                since,
+                overdue,
                 heard: None,
             };
             let answer = call.await;
@@ -528,7 +548,15 @@ impl Transport for DetourTransport {
         // and would depend on the relay for as long as it runs.
         Box::pin(async move {
             let within = OPEN_WITHIN.min(timeout / 2);
-            let direct = ping(&*ways.inner, &*ways.host.clock, to, message.lane, within).await;
+            let ping_within = within + ways.allowance(to, None);
+            let direct = ping(
+                &*ways.inner,
+                &*ways.host.clock,
+                to,
+                message.lane,
+                ping_within,
+            )
+            .await;
             let via = via.filter(|_| direct.is_err());
             ways.open(via, to, message, timeout - within).await
         })
@@ -566,6 +594,10 @@ impl Transport for DetourTransport {
             link.via = self.0.via(link.peer, link.lane);
         }
         links
+    }
+
+    fn round_trip(&self, peer: NodeId) -> Duration {
+        self.0.round_trip(peer, self.0.via(peer, Lane::Raft))
     }
 
     fn close(&self, reason: &str) -> BoxFuture<'static, ()> {

@@ -36,6 +36,7 @@ pub mod metrics;
 pub mod quic;
 mod reach;
 mod registry;
+mod round_trips;
 pub mod seal;
 mod sim;
 mod stats;

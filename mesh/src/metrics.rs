@@ -96,6 +96,7 @@ fn totals(link: &LinkStats) -> [(IntCounterVec, u64); 6] {
         connects,
         in_flight: _,
         queued_bytes: _,
+        large_bytes_received: _,
         last_error: _,
     } = link;
     let totals = [

@@ -16,6 +16,7 @@ mod frame;
 mod hello;
 mod link;
 mod peers;
+mod priorities;
 mod pump;
 mod queue;
 mod runtime;

@@ -20,6 +20,8 @@ pub struct LinkStats {
     /// Payload and framing on the connections that this node made, without QUIC's overhead.
     pub bytes_sent: u64,
     pub bytes_received: u64,
+    /// The share of `bytes_received` that belongs to large messages, counted as they arrive.
+    pub large_bytes_received: u64,
     /// Calls, one-way messages and streams to the peer.
     pub requests_sent: u64,
     /// Number of requests that failed in the transport.
@@ -30,7 +32,7 @@ pub struct LinkStats {
     pub connects: u64,
     /// Calls that wait for their answer.
     pub in_flight: u64,
-    /// Bytes in the send queue.
+    /// Bytes in the send queue, and of large messages that the peer has not received yet.
     pub queued_bytes: u64,
     /// Why the last connection ended or could not be made.
     pub last_error: Option<String>,
@@ -46,6 +48,7 @@ impl LinkStats {
             rtt: None,
             bytes_sent: 0,
             bytes_received: 0,
+            large_bytes_received: 0,
             requests_sent: 0,
             requests_failed: 0,
             requests_received: 0,
@@ -62,6 +65,7 @@ impl LinkStats {
 pub(crate) struct Counters {
     pub bytes_sent: AtomicU64,
     pub bytes_received: AtomicU64,
+    pub large_bytes_received: AtomicU64,
     pub requests_sent: AtomicU64,
     pub requests_failed: AtomicU64,
     pub requests_received: AtomicU64,
@@ -77,6 +81,7 @@ impl Counters {
         let Counters {
             bytes_sent,
             bytes_received,
+            large_bytes_received,
             requests_sent,
             requests_failed,
             requests_received,
@@ -84,6 +89,7 @@ impl Counters {
         } = self;
         stats.bytes_sent = bytes_sent.load(Relaxed);
         stats.bytes_received = bytes_received.load(Relaxed);
+        stats.large_bytes_received = large_bytes_received.load(Relaxed);
         stats.requests_sent = requests_sent.load(Relaxed);
         stats.requests_failed = requests_failed.load(Relaxed);
         stats.requests_received = requests_received.load(Relaxed);

@@ -96,8 +96,10 @@ pub trait Transport: Send + Sync + 'static {
     /// This node.
     fn node(&self) -> NodeId;
 
-    /// Sends a request and waits for its answer, at most `timeout`. Dropping the future cancels the
-    /// request.
+    /// Sends a request and waits for its answer. Dropping the future cancels the request.
+    ///
+    /// `timeout` need only suit a fast network. [`crate::DetourTransport`] adds time for the measured
+    /// round trip, and QUIC does not count the time in which it delivers a large request or answer.
     ///
     /// # Errors
     /// Fails at once while the peer is known to be unreachable; waits for a connection only during
@@ -150,6 +152,12 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Counters of each peer and lane that was ever used.
     fn stats(&self) -> Vec<LinkStats>;
+
+    /// The measured round trip to a peer; zero if it is not known.
+    fn round_trip(&self, peer: NodeId) -> Duration {
+        let mut peers = crate::round_trips::of_links(&self.stats());
+        peers.remove(&peer).unwrap_or_default()
+    }
 
     /// Closes all connections, and tells the peers `reason`. Everything outstanding fails with
     /// [`CallError::Closed`].

@@ -22,8 +22,8 @@ const STREAM_WINDOW_BYTES: u32 = 2 << 20;
 /// Receive window of a connection whose other side has proven nothing yet: two requests to join.
 const STRANGER_WINDOW_BYTES: u32 = 2 * JOIN_BYTES_MAX as u32;
 
-/// Large messages of one connection at a time.
-const LARGE_AT_A_TIME: u32 = 16;
+/// Large messages of one connection at a time: more than a Raft leader has in flight.
+const LARGE_AT_A_TIME: u32 = 64;
 
 /// Limits what a connection can make this node store before its other side has proven anything.
 pub(crate) fn limit_pre_auth(config: &mut TransportConfig) -> &mut TransportConfig {
@@ -46,7 +46,7 @@ pub struct Timing {
     /// Idle timeout of a connection. After it, everything that waits on the connection fails.
     /// The exchange lane has [`EXCHANGE_IDLE_TIMEOUT`] instead.
     pub idle_timeout: Duration,
-    /// Timeout of one attempt to connect.
+    /// Timeout of one attempt to connect. A peer that has answered gets more for its round trip.
     pub connect_timeout: Duration,
     /// Pauses between attempts double from the first to the second of these.
     pub backoff_min: Duration,
@@ -160,7 +160,8 @@ impl QuicConfig {
 
     /// `dialing`: for connections that this node makes.
     pub(super) fn quic(&self, dialing: bool) -> TransportConfig {
-        /// Send window of a connection.
+        /// Send window of a connection, beyond the large messages in its queue: those must not
+        /// leave the small ones without room.
         const SEND_WINDOW_BYTES: u64 = 16 << 20;
         let mut config = TransportConfig::default();
         config
@@ -168,7 +169,7 @@ impl QuicConfig {
             .max_concurrent_uni_streams(VarInt::from_u32(LARGE_AT_A_TIME))
             .stream_receive_window(VarInt::from_u32(STREAM_WINDOW_BYTES))
             .receive_window(connection_window(0))
-            .send_window(SEND_WINDOW_BYTES)
+            .send_window(SEND_WINDOW_BYTES + self.limits.queue_bytes_max as u64)
             // A timeout that is too long for QUIC becomes none.
             .max_idle_timeout(IdleTimeout::try_from(self.timing.idle_timeout).ok())
             .initial_rtt(Duration::from_millis(50))

@@ -12,6 +12,7 @@ mod dial;
 
 use super::frame::{Decoder, Frame, FrameError, SMALL_FRAME_BYTES_MAX, frame_limit};
 use super::hello::{CLOSED_MALFORMED, CLOSED_STOPPING};
+use super::priorities::StreamPriorities;
 use super::queue::{Batch, Large, Queue};
 use super::{Shared, pump};
 use crate::stats::Counters;
@@ -22,11 +23,12 @@ use host::inline_polling::hand_over;
 use protocol::{Kind, Lane};
 use quinn::{Connection, RecvStream, SendStream};
 use repr::NodeId;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, oneshot, watch};
 
 type Answer = Result<Bytes, CallError>;
 
@@ -42,6 +44,9 @@ pub(super) struct Link {
     changed: Notify,
     /// The peer can probably be reached: connect now.
     kick: Notify,
+    /// The numbers of the large answers that are being received.
+    arriving: watch::Sender<BTreeSet<u64>>,
+    arrivals: AtomicU64,
 }
 
 struct State {
@@ -82,6 +87,8 @@ impl Link {
             wake: Notify::new(),
             changed: Notify::new(),
             kick: Notify::new(),
+            arriving: watch::Sender::default(),
+            arrivals: AtomicU64::new(0),
         });
         // A single request is sent on the thread that makes it.
         let supervisor = Box::pin(hand_over(link.clone().supervise()));
@@ -94,13 +101,29 @@ impl Link {
         let answer = tokio::select! {
             biased;
             answer = &mut waiting.answer => answer,
-            () = self.shared.host.clock.sleep(timeout) => {
+            () = self.deadline(waiting.delivered.take(), timeout) => {
                 self.failed();
                 return Err(CallError::Deadline { to: self.to });
             }
         };
         waiting.answered = true;
         answer.unwrap_or_else(|_| Err(self.lost(&CallError::Closed.to_string().into())))
+    }
+
+    /// Resolves when the peer has had `timeout` to answer. A large message may take any time on a
+    /// slow link; if it makes no progress, the idle timeout ends the connection.
+    async fn deadline(&self, delivered: Option<oneshot::Receiver<()>>, timeout: Duration) {
+        if let Some(delivered) = delivered {
+            // Nothing is sent: the sender is dropped.
+            let _ = delivered.await;
+        }
+        self.shared.host.clock.sleep(timeout).await;
+        // Any of the large answers that have begun to arrive may be the awaited one.
+        let begun = self.arrivals.load(Relaxed);
+        let mut arriving = self.arriving.subscribe();
+        let _ = arriving
+            .wait_for(|numbers| numbers.first().is_none_or(|first| *first >= begun))
+            .await;
     }
 
     pub(super) fn send(&self, message: Message) -> Result<(), CallError> {
@@ -290,13 +313,14 @@ impl Link {
             state.next_id %= 4;
         }
         state.pending.insert(id, done);
-        state.queue.push(call_frame(id, kind, timeout, body));
+        let delivered = state.queue.push(call_frame(id, kind, timeout, body));
         drop(state);
         self.wake.notify_one();
         Ok(Waiting {
             link: self.clone(),
             id,
             answer,
+            delivered,
             answered: false,
         })
     }
@@ -484,10 +508,15 @@ impl Link {
             };
             let (link, connection) = (self.clone(), connection.clone());
             let limit = self.shared.config.limits.message_bytes_max;
+            let number = self.arrivals.fetch_add(1, Relaxed);
+            self.arriving
+                .send_modify(|numbers| _ = numbers.insert(number));
             let work = async move {
                 let take = |decoder: &mut Decoder| link.take_answers(decoder);
                 let from = (link.to, &connection);
                 take_alone(recv, limit, &link.counters, from, take).await;
+                link.arriving
+                    .send_modify(|numbers| _ = numbers.remove(&number));
             };
             self.shared
                 .host
@@ -497,6 +526,7 @@ impl Link {
     }
 
     async fn write(self: &Arc<Link>, connection: &Connection, mut send: SendStream) -> Broken {
+        let mut priorities = StreamPriorities::new(self.lane, &send);
         loop {
             let batch = self.lock().queue.take();
             if batch.is_empty() {
@@ -508,7 +538,14 @@ impl Link {
             for large in large {
                 let link = self.clone();
                 let done = move |bytes| link.lock().queue.large_done(bytes);
-                write_alone(&self.shared, connection, large, &self.counters, done);
+                write_alone(
+                    &self.shared,
+                    connection,
+                    large,
+                    priorities.next_large(),
+                    &self.counters,
+                    done,
+                );
             }
             Counters::add(&self.counters.bytes_sent, small.len());
             if !small.is_empty() && send.write_chunk(small).await.is_err() {
@@ -545,6 +582,8 @@ struct Waiting {
     link: Arc<Link>,
     id: u64,
     answer: oneshot::Receiver<Answer>,
+    /// For a large request, see [`Large::in_transit`].
+    delivered: Option<oneshot::Receiver<()>>,
     answered: bool,
 }
 
@@ -592,7 +631,7 @@ impl Broken {
     }
 }
 
-pub(super) use dial::{Reason, SILENT, greet};
+pub(super) use dial::{ConnectTimer, Reason, greet};
 
 /// Lets other tasks that are ready add frames to the next write: reads seldom come alone, and a
 /// packet costs more than the wait.
@@ -640,6 +679,7 @@ async fn read_alone(
             Ok(Some(chunk)) => {
                 bytes += chunk.bytes.len();
                 Counters::add(&counters.bytes_received, chunk.bytes.len());
+                Counters::add(&counters.large_bytes_received, chunk.bytes.len());
                 if bytes > limit + 4 {
                     return Err(FrameError::TooLong { bytes, limit });
                 }
@@ -667,12 +707,13 @@ fn one_piece(limit: usize, mut chunks: Vec<Bytes>, bytes: usize) -> Decoder {
     decoder
 }
 
-/// Sends a large frame on its own stream. Afterwards `done` is called with its size, also if
-/// sending failed.
+/// Sends a large frame on its own stream. `done` is called with its size when the peer has
+/// received it, or sending has failed.
 pub(super) fn write_alone(
     shared: &Shared,
     connection: &Connection,
     large: Large,
+    priority: i32,
     counters: &Arc<Counters>,
     done: impl FnOnce(usize) + Send + 'static,
 ) {
@@ -681,6 +722,7 @@ pub(super) fn write_alone(
         let bytes = large.bytes();
         // If sending fails, the connection ends, and its calls fail.
         if let Ok(mut send) = connection.open_uni().await
+            && send.set_priority(priority).is_ok()
             && send
                 .write_all_chunks(&mut [large.head, large.body])
                 .await
@@ -688,7 +730,9 @@ pub(super) fn write_alone(
         {
             Counters::add(&counters.bytes_sent, bytes);
             let _ = send.finish();
+            let _ = send.stopped().await;
         }
+        drop(large.in_transit);
         done(bytes);
     };
     shared.host.spawn.spawn("mesh-large-out", Box::pin(work));

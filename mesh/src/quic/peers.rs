@@ -69,7 +69,8 @@ impl Admitted {
 /// How often to check whether a process has acknowledged something.
 const ACK_CHECK_EVERY: Duration = Duration::from_millis(5);
 
-/// A running process acknowledges within a round trip and 25 ms, so this long is enough.
+/// A running process acknowledges within a round trip and 25 ms, so this long is enough beyond the
+/// time that the network takes.
 const ACK_WITHIN: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
@@ -310,6 +311,11 @@ async fn answers(clock: &dyn Clock, connections: &[Connection], mut was_reset: b
     let acknowledged = |connection: &Connection| connection.stats().frame_rx.acks;
     let before: Vec<u64> = connections.iter().map(acknowledged).collect();
     let asked = clock.now();
+    let round_trip = connections
+        .iter()
+        .map(Connection::rtt)
+        .min()
+        .unwrap_or_default();
     connections.iter().for_each(provoke_ack);
     loop {
         clock.sleep(ACK_CHECK_EVERY).await;
@@ -318,7 +324,7 @@ async fn answers(clock: &dyn Clock, connections: &[Connection], mut was_reset: b
             return true;
         }
         was_reset |= connections.iter().any(is_reset);
-        let is_late = clock.now().since(asked) >= ACK_WITHIN;
+        let is_late = clock.now().since(asked) >= ACK_WITHIN + round_trip;
         if was_reset && is_late || connections.iter().all(|c| c.close_reason().is_some()) {
             return false;
         }

@@ -1,6 +1,7 @@
 //! The send queue of a lane.
 
 use bytes::{Bytes, BytesMut};
+use tokio::sync::oneshot;
 
 use super::frame::{Frame, SMALL_BODY_BYTES_MAX};
 
@@ -19,6 +20,8 @@ pub(super) struct Queue {
 pub(super) struct Large {
     pub head: Bytes,
     pub body: Bytes,
+    /// Dropped when the peer has received the frame, or never will.
+    pub in_transit: oneshot::Sender<()>,
 }
 
 impl Large {
@@ -50,22 +53,26 @@ impl Queue {
         self.small.len() + self.large_bytes
     }
 
-    pub(super) fn push(&mut self, frame: Frame) {
+    /// For a large frame, returns the other end of [`Large::in_transit`].
+    pub(super) fn push(&mut self, frame: Frame) -> Option<oneshot::Receiver<()>> {
         let mut head = BytesMut::new();
         let at = self.small.len();
         let body = frame.encode_head(&mut self.small);
         if body.len() <= SMALL_BODY_BYTES_MAX {
             self.small.extend_from_slice(&body);
-            return;
+            return None;
         }
         head.extend_from_slice(&self.small[at..]);
         self.small.truncate(at);
+        let (in_transit, delivered) = oneshot::channel();
         let large = Large {
+            in_transit,
             head: head.freeze(),
             body,
         };
         self.large_bytes += large.bytes();
         self.large.push(large);
+        Some(delivered)
     }
 
     pub(super) fn take(&mut self) -> Batch {

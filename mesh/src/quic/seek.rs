@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use super::hello::CLOSED_STOPPING;
-use super::link::{Reason, SILENT, greet};
+use super::link::{ConnectTimer, Reason, greet};
 use super::{QuicTransport, Shared};
 
 impl QuicTransport {
@@ -37,13 +37,17 @@ impl QuicTransport {
 }
 
 async fn meet(shared: &Shared, at: SocketAddr) -> Result<NodeId, String> {
-    let met = async { greet(shared, at, Lane::Control).await?.meet(shared).await };
+    let timer = ConnectTimer::default();
+    let met = async {
+        greet(shared, at, Lane::Control, &timer)
+            .await?
+            .meet(shared)
+            .await
+    };
     let met = tokio::select! {
         biased;
         met = met => met,
-        () = shared.host.clock.sleep(shared.config.timing.connect_timeout) => {
-            Err(Reason::Ended(SILENT.to_owned()))
-        }
+        reason = timer.expired(shared) => Err(reason),
     };
     match met {
         Ok(met) => {

@@ -3,6 +3,7 @@
 use super::frame::{Decoder, Frame, FrameError, SMALL_FRAME_BYTES_MAX, frame_limit};
 use super::hello::{self, Hello, ReadHelloError};
 use super::link::{Broken, Reason, close_malformed, gather, take_alone, write_alone};
+use super::priorities::StreamPriorities;
 use super::queue::{Batch, Queue};
 use super::{Shared, pump, tls};
 use crate::pre_auth::PreAuthPermit;
@@ -368,6 +369,7 @@ impl Session {
     }
 
     async fn write(self: &Arc<Session>, mut send: SendStream) -> Broken {
+        let mut priorities = StreamPriorities::new(self.lane, &send);
         loop {
             let batch = self.answers().take();
             if batch.is_empty() {
@@ -382,7 +384,14 @@ impl Session {
                     session.answers().large_done(bytes);
                     session.written.notify_waiters();
                 };
-                write_alone(&self.shared, &self.connection, large, &self.counters, done);
+                write_alone(
+                    &self.shared,
+                    &self.connection,
+                    large,
+                    priorities.next_large(),
+                    &self.counters,
+                    done,
+                );
             }
             Counters::add(&self.counters.bytes_sent, small.len());
             if !small.is_empty() && send.write_chunk(small).await.is_err() {

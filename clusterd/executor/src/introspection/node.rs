@@ -337,6 +337,7 @@ pub(super) fn mesh_links(adapter: &Adapter, table: &mut Table) {
             rtt,
             bytes_sent,
             bytes_received,
+            large_bytes_received: _,
             requests_sent,
             requests_failed,
             requests_received,

@@ -2,6 +2,8 @@
 
 use std::net::SocketAddr;
 use std::pin::pin;
+use std::sync::OnceLock;
+use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -11,13 +13,13 @@ use quinn::{Connection, ConnectionError, RecvStream, SendStream};
 use super::Link;
 use crate::quic::Shared;
 use crate::quic::hello::{self, CLOSED_REJECTED, CLOSED_REMOVED, Hello, ReadHelloError, Rejection};
-use crate::{CallError, Identity};
+use crate::{CallError, Identity, round_trips};
 
 /// The server name in TLS. The peer is identified by the URI in its certificate instead.
 const SERVER_NAME: &str = "clusterd";
 
 /// The most frequent reason for having no connection.
-pub(in crate::quic) const SILENT: &str = "it does not answer";
+const SILENT: &str = "it does not answer";
 
 /// QUIC's codes 0x100 to 0x1ff are TLS alerts.
 const TLS_ALERTS: std::ops::RangeInclusive<u64> = 0x100..=0x1ff;
@@ -137,17 +139,33 @@ fn alert(code: u64, who: &str, whose: &str) -> Option<Reason> {
     }))
 }
 
+/// The time limit of one attempt to connect.
+#[derive(Default)]
+pub(in crate::quic) struct ConnectTimer {
+    /// The round trip of QUIC's handshake, once the peer has answered that.
+    round_trip: OnceLock<Duration>,
+}
+
+impl ConnectTimer {
+    pub(in crate::quic) async fn expired(&self, shared: &Shared) -> Reason {
+        let clock = &shared.host.clock;
+        clock.sleep(shared.config.timing.connect_timeout).await;
+        if let Some(round_trip) = self.round_trip.get() {
+            clock.sleep(round_trips::allowance(*round_trip)).await;
+        }
+        Reason::Ended(SILENT.to_owned())
+    }
+}
+
 impl Link {
     /// Connects to the peer, and does the handshake.
     pub(super) async fn dial(&self) -> Result<(Connection, SendStream, RecvStream), CallError> {
-        let timing = &self.shared.config.timing;
+        let timer = ConnectTimer::default();
         let mut why = None;
         let dialed = tokio::select! {
             biased;
-            dialed = self.try_dial(&mut why) => dialed,
-            () = self.shared.host.clock.sleep(timing.connect_timeout) => {
-                Err(Reason::Ended(SILENT.to_owned()))
-            }
+            dialed = self.try_dial(&timer, &mut why) => dialed,
+            reason = timer.expired(&self.shared) => Err(reason),
         };
         // A refusal at one address tells more than no answer at another.
         let dialed = dialed.map_err(|reason| reason.or(why));
@@ -166,6 +184,7 @@ impl Link {
     /// to another node now. `why` collects the reasons for failures.
     async fn try_dial(
         &self,
+        timer: &ConnectTimer,
         why: &mut Option<Reason>,
     ) -> Result<(Connection, SendStream, RecvStream), Reason> {
         let shared = &*self.shared;
@@ -174,7 +193,7 @@ impl Link {
         let mut look_up = pin!(self.look_up());
         let mut looked_up = false;
         let mut tries = FuturesUnordered::new();
-        tries.extend(met_at.map(|at| greet(shared, at, self.lane)));
+        tries.extend(met_at.map(|at| greet(shared, at, self.lane, timer)));
         loop {
             let greeted = tokio::select! {
                 biased;
@@ -183,7 +202,7 @@ impl Link {
                     match found {
                         Ok(found) => {
                             let others = found.into_iter().filter(|at| Some(*at) != met_at);
-                            tries.extend(others.map(|at| greet(shared, at, self.lane)));
+                            tries.extend(others.map(|at| greet(shared, at, self.lane, timer)));
                         }
                         Err(error) => *why = Some(Reason::Ended(error).or(why.take())),
                     }
@@ -264,6 +283,7 @@ pub(in crate::quic) async fn greet(
     shared: &Shared,
     at: SocketAddr,
     lane: Lane,
+    timer: &ConnectTimer,
 ) -> Result<EstablishedConnection, Reason> {
     let client = shared.client(lane);
     let connecting = shared.endpoint.connect_with(client, at, SERVER_NAME);
@@ -272,6 +292,7 @@ pub(in crate::quic) async fn greet(
         ConnectionError::TimedOut => Reason::Ended(SILENT.to_owned()),
         error => error.into(),
     })?;
+    timer.round_trip.get_or_init(|| connection.rtt());
     match exchange_hellos(shared, &connection, lane).await {
         Ok((them, send, recv)) => Ok(EstablishedConnection {
             connection,
