@@ -47,7 +47,7 @@ async fn take_part(
 ) -> Result<Output, Failure> {
     let clock = Arc::clone(&session.adapter().host.clock);
     let mut round = match place {
-        QueueWaitOutcome::First(turn) => Box::new(Round::begin(turn, clock.now())),
+        QueueWaitOutcome::First(turn) => Box::new(Round::begin(turn)),
         QueueWaitOutcome::Next(round) => round,
     };
     let of = round.turn.of();

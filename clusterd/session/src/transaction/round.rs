@@ -25,7 +25,9 @@ const ROUND_TIME_MAX: Duration = Duration::from_millis(10);
 pub struct Round {
     pub txn: Transaction,
     pub statements: usize,
-    pub begun: Instant,
+    /// When the first statement ended. Its waits for the read point and for locks do not count: they
+    /// depend on the network, and the other statements share them.
+    pub begun: Option<Instant>,
     pub fate: watch::Sender<RoundStatus>,
     pub turn: QueuePermit,
 }
@@ -50,12 +52,12 @@ pub enum RoundStatus {
 }
 
 impl Round {
-    pub fn begin(mut turn: QueuePermit, now: Instant) -> Round {
+    pub fn begin(mut turn: QueuePermit) -> Round {
         turn.admit();
         Round {
             txn: Transaction::new(TransactionBlock::Auto, false),
             statements: 0,
-            begun: now,
+            begun: None,
             fate: watch::Sender::new(RoundStatus::Open),
             turn,
         }
@@ -65,7 +67,7 @@ impl Round {
     /// reached: then the caller must commit it.
     pub fn hand_on(self: Box<Self>, now: Instant) -> Option<Box<Round>> {
         let mut round = self;
-        let is_long = now.since(round.begun) > ROUND_TIME_MAX;
+        let is_long = now.since(*round.begun.get_or_insert(now)) > ROUND_TIME_MAX;
         if is_long || round.txn.write_bytes > ROUND_BYTES_MAX {
             return Some(round);
         }
