@@ -33,6 +33,8 @@ struct QuorumContact {
     begun: Option<(u64, Instant)>,
     /// When each peer last answered in this term.
     answers: BTreeMap<u64, Instant>,
+    /// When the last heartbeat was sent that each peer has answered.
+    heartbeats: BTreeMap<u64, Instant>,
 }
 
 impl CheckQuorum {
@@ -64,6 +66,21 @@ impl CheckQuorum {
         }
     }
 
+    /// Notes that `peer` has answered a heartbeat.
+    pub fn note_heartbeat(&self, peer: u64, sent: Instant) {
+        self.lock().heartbeats.insert(peer, sent);
+    }
+
+    /// When the last heartbeat was sent that `peer` has answered.
+    pub fn last_heartbeat(&self, peer: u64) -> Option<Instant> {
+        self.lock().heartbeats.get(&peer).copied()
+    }
+
+    /// When a quorum had last answered this node as a leader.
+    pub fn quorum_answered(&self, own: u64, now: Instant) -> Option<Instant> {
+        self.lock().quorum_answered(own, now)
+    }
+
     /// Whether an append of `term` may be sent now. While no quorum answers, appends are sent for
     /// one `timeout` and held back for the next, by turns.
     pub fn may_send(&self, own: u64, term: u64, now: Instant, timeout: Duration) -> bool {
@@ -72,6 +89,7 @@ impl CheckQuorum {
             Some((begun, at)) if begun == term => at,
             _ => {
                 heard.answers.clear();
+                heard.heartbeats.clear();
                 heard.begun = Some((term, now));
                 now
             }

@@ -35,9 +35,9 @@ impl GroupClass {
 /// Election timeouts: how long followers wait for a heartbeat before they elect another leader.
 /// Nothing else depends on clocks.
 ///
-/// An openraft follower first waits for the maximum timeout, during which it grants no votes, and
+/// A follower first waits for the maximum timeout, during which it grants no votes, and
 /// then for a randomized one. So at `Lan` an election begins 450 to 600 ms after the leader's last
-/// message.
+/// message. Slow links lengthen these times, see `crate::timeouts`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Election {
     /// One data centre: timeouts of 150 to 300 ms.
@@ -59,10 +59,13 @@ impl Election {
         }
     }
 
-    /// How long a request waits for a leader: long enough for two elections.
-    pub fn leader_wait(self) -> Duration {
-        let (_, _, most) = self.millis();
-        Duration::from_millis(4 * most)
+    /// The longest round trip that this setting is meant for. Beyond it, a sudden rise of the delay
+    /// can end connections and cause elections.
+    pub fn round_trip_max(self) -> Duration {
+        Duration::from_millis(match self {
+            Election::Lan | Election::Dev => 150,
+            Election::Wan => 600,
+        })
     }
 }
 
@@ -142,25 +145,18 @@ impl GroupConfig {
         }
     }
 
-    /// CheckQuorum timeout: a leader without answers from a quorum sends appends for this long,
-    /// then pauses for as long. It is the longest time until a follower starts an election:
-    /// openraft waits for the maximum election timeout first, and then for a randomized one.
-    pub(crate) fn check_quorum_timeout(&self) -> Duration {
-        let (_, _, most) = self.millis();
-        Duration::from_millis(2 * most)
-    }
-
+    /// openraft's timeouts cannot change while it runs, so [`crate::election`] keeps the time
+    /// instead. These values are too long to expire before ours.
     pub(crate) fn openraft(&self) -> Result<Arc<openraft::Config>, openraft::ConfigError> {
-        let (heartbeat_interval, election_timeout_min, election_timeout_max) = self.millis();
         let config = openraft::Config {
             cluster_name: format!("group-{}", self.group.0),
-            heartbeat_interval,
-            election_timeout_min,
-            election_timeout_max,
+            enable_tick: false,
+            heartbeat_interval: 30_000,
+            election_timeout_min: 60_000,
+            election_timeout_max: 24 * 3_600_000,
             // `group` takes snapshots and purges the log by bytes.
             snapshot_policy: openraft::SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX,
-            // Entries per round trip: enough for a distant follower to keep up.
             max_payload_entries: 128,
             install_snapshot_timeout: 60_000,
             enable_pre_vote: Some(true),

@@ -31,6 +31,9 @@ use crate::wal::{GroupState, Wal};
 /// out of date by as much.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 
+/// Why this node neither grants votes nor asks for them.
+pub(crate) const NO_VOTE: &str = "no vote until other members have confirmed that this node's disk was not set back to an older copy";
+
 /// The other members' answers about this node's own disk.
 #[derive(Debug, Default)]
 pub(crate) struct DiskCheck {

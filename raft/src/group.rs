@@ -14,25 +14,23 @@ use futures::StreamExt;
 use futures::future::Either;
 use host::metrics::{IntCounterVec, IntGaugeVec, counter_vec, gauge_vec};
 use host::{BoxFuture, Host, Instant};
-use openraft::async_runtime::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::error::{
-    ClientWriteError, Fatal, ForwardToLeader, InitializeError, LinearizableReadError, RaftError,
-};
-use openraft::{Raft, ReadPolicy, ServerState};
+use openraft::error::{ClientWriteError, Fatal, ForwardToLeader, InitializeError, RaftError};
+use openraft::{Raft, ServerState};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, watch};
 
 use crate::error::{GroupError, ProposeError, ReadError};
 use crate::machine::{ErasedStateMachine, LOW_DISK_SHARE, Machine, Shared, StateMachine};
-use crate::network::{Network, Server};
+use crate::network::Network;
 use crate::peers::{PeerError, Peers, Responder, RpcKind};
-use crate::read_index::{Confirmer, VoterConfirmation};
+use crate::read_index::{Confirmer, Unconfirmed, VoterConfirmation};
+use crate::server::Server;
 use crate::snapshot::SnapshotDir;
 use crate::store::GroupStore;
 use crate::types::{Member, Payload, Response, Types, log_pos};
 use crate::wal::{LogPos, Wal};
 use crate::{
-    FatalHook, GroupConfig, GroupId, committed, disk_check, heartbeat, readmit, runtime, vote_wait,
+    FatalHook, GroupConfig, GroupId, committed, disk_check, election, readmit, runtime, slow_leader,
 };
 
 /// Unit of the limit on proposals in flight.
@@ -198,7 +196,7 @@ impl<SM: StateMachine> RaftGroup<SM> {
 
     /// Proposes a command and waits until it is applied here. Leader only.
     ///
-    /// During an election this waits for the new leader, at most [`crate::Election::leader_wait`].
+    /// During an election this waits for the new leader, at most [`RaftGroup::leader_wait`].
     /// The bytes are shared with the log, not copied.
     pub async fn propose(&self, payload: Bytes) -> Result<Proposed<SM::Response>, ProposeError> {
         let inner = &self.inner;
@@ -206,6 +204,12 @@ impl<SM: StateMachine> RaftGroup<SM> {
         let _permit = inner.permit(payload.len()).await?;
         let deadline = inner.leader_deadline();
         loop {
+            if inner.lacks_quorum() {
+                inner
+                    .retry_write(ForwardToLeader::empty().into(), deadline)
+                    .await?;
+                continue;
+            }
             match inner.raft.client_write(Payload(payload.clone())).await {
                 Ok(done) => return proposed(log_pos(&done.log_id), done.data),
                 Err(RaftError::Fatal(fatal)) => return Err(unknown(&fatal)),
@@ -326,26 +330,18 @@ impl<SM: StateMachine> RaftGroup<SM> {
             .shared
             .read_nanos
             .store(now.as_nanos(), Ordering::SeqCst);
-        let deadline = inner.leader_deadline();
         if fault_injection::is("h1")
             && self.is_leader()
             && let Some(pos) = *inner.shared.applied.borrow()
         {
             return Ok(pos);
         }
-        if let Some(pos) = inner.confirmer.confirm(witness).await {
-            return Ok(pos);
-        }
         loop {
-            match inner.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
-                Ok(read) => return Ok(log_pos(read.read_log_id().log_id())),
-                Err(RaftError::Fatal(fatal)) => {
-                    return Err(ReadError::Closed {
-                        reason: fatal.to_string(),
-                    });
-                }
-                Err(RaftError::APIError(error)) => inner.retry_read(error, deadline).await?,
+            match inner.confirmer.confirm(witness).await {
+                Ok(pos) => return Ok(pos),
+                Err(why) => inner.may_retry_read(why, now)?,
             }
+            inner.shared.host.clock.sleep(LEADER_RETRY).await;
         }
     }
 
@@ -419,33 +415,33 @@ impl<SM: StateMachine> RaftGroup<SM> {
     /// Whether this node leads, as far as it knows, and a quorum has confirmed that within about an
     /// election timeout. A hint, for deciding when to give up.
     pub fn has_quorum(&self) -> bool {
-        let metrics = self.inner.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let config = &self.inner.shared.config;
-        let mut voters = metrics.membership_config.membership().voter_ids();
-        if metrics.state != ServerState::Leader {
-            return false;
-        }
-        let recent = config.check_quorum_timeout();
-        let acked = metrics.last_quorum_acked.as_ref();
-        voters.all(|voter| voter == config.node) || acked.is_some_and(|at| at.elapsed() <= recent)
+        let shared = &self.inner.shared;
+        self.is_leader() && shared.has_heard_quorum(shared.timeouts.check_quorum())
+    }
+
+    /// How long a request should wait for a leader: long enough for two elections on this network.
+    pub fn leader_wait(&self) -> Duration {
+        self.inner.shared.timeouts.leader_wait()
+    }
+
+    /// The round trip to the leader or, on the leader, to a majority of the voters.
+    pub fn round_trip(&self) -> Duration {
+        self.inner.shared.timeouts.round_trip()
+    }
+
+    /// The configured election timeouts.
+    pub fn election(&self) -> crate::Election {
+        self.inner.shared.config.election
+    }
+
+    /// For how long the log has been waiting for its current write or sync.
+    pub fn disk_wait(&self) -> Duration {
+        self.inner.wal.disk_wait()
     }
 
     /// The other voter that has most of the log, as far as this node knows while it leads.
     pub fn most_caught_up(&self) -> Option<u64> {
-        let metrics = self.inner.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let replication = metrics.replication.as_ref()?;
-        let membership = metrics.membership_config.membership();
-        let voters = membership.voter_ids();
-        let matched = |node: &u64| {
-            replication
-                .get(node)
-                .and_then(|log_id| log_id.as_ref())
-                .map(log_pos)
-        };
-        let own = self.inner.shared.config.node;
-        voters.filter(|node| *node != own).max_by_key(matched)
+        slow_leader::most_caught_up(&self.inner.raft)
     }
 
     /// Whether a member has caught up with the log, but for entries in flight. Known only while
@@ -637,13 +633,7 @@ impl Inner {
     ) -> Arc<Inner> {
         let (status, watched) = watch::channel(current_status(&raft));
         shared.set_role(&status.borrow());
-        let server = Server {
-            shared: shared.clone(),
-            wal: wal.clone(),
-            raft: raft.clone(),
-            incoming: tokio::sync::Mutex::new(None),
-        };
-        let server = Arc::new(server);
+        let server = Arc::new(Server::new(shared.clone(), wal.clone(), raft.clone()));
         let confirmer = Confirmer {
             shared: shared.clone(),
             raft: raft.clone(),
@@ -665,11 +655,6 @@ impl Inner {
         let wal = inner.wal.clone();
         let follow = follow_status(shared.clone(), wal, raft.clone(), status, stop.clone());
         shared.host.spawn.spawn("raft-status", Box::pin(follow));
-        let heartbeat = heartbeat::keep(shared.clone(), raft.clone(), inner.status.clone());
-        shared
-            .host
-            .spawn
-            .spawn("raft-heartbeat", Box::pin(heartbeat));
         let disk_check = disk_check::run(
             shared.clone(),
             inner.wal.clone(),
@@ -681,7 +666,13 @@ impl Inner {
             .host
             .spawn
             .spawn("raft-disk_check", Box::pin(disk_check));
-        let elections = vote_wait::run(shared.clone(), raft.clone());
+        let elections = election::keep_time(
+            shared.clone(),
+            inner.wal.clone(),
+            raft.clone(),
+            inner.confirmer.peers.clone(),
+            inner.status.clone(),
+        );
         let elections = until_stopped(stop.clone(), elections);
         shared
             .host
@@ -754,7 +745,7 @@ impl Inner {
     }
 
     fn leader_deadline(&self) -> Instant {
-        self.shared.host.clock.now() + self.shared.config.election.leader_wait()
+        self.shared.host.clock.now() + self.shared.timeouts.leader_wait()
     }
 
     /// Right after founding or an election openraft may not yet know that this node leads, and
@@ -776,22 +767,40 @@ impl Inner {
         }
     }
 
-    async fn retry_read(
-        &self,
-        error: LinearizableReadError<Types>,
-        deadline: Instant,
-    ) -> Result<(), ReadError> {
-        match error {
-            LinearizableReadError::ForwardToLeader(forward)
-                if self.worth_waiting(&forward, deadline) =>
-            {
-                self.shared.host.clock.sleep(LEADER_RETRY).await;
-                Ok(())
-            }
-            LinearizableReadError::ForwardToLeader(forward) => Err(ReadError::NotLeader {
-                leader: forward.leader_id,
-            }),
-            LinearizableReadError::QuorumNotEnough(_) => Err(ReadError::NoQuorum),
+    /// Whether this node leads, but has not heard from a quorum lately. Proposals wait then: one
+    /// that never enters the log has a definite outcome.
+    fn lacks_quorum(&self) -> bool {
+        !self
+            .shared
+            .has_heard_quorum(self.shared.timeouts.quorum_contact())
+            && self.status.borrow().is_leader
+    }
+
+    /// Errors: a read that began at `begun` should not wait for this node any longer.
+    fn may_retry_read(&self, why: Unconfirmed, begun: Instant) -> Result<(), ReadError> {
+        let Shared {
+            config,
+            host,
+            timeouts,
+            stopped,
+            ..
+        } = &*self.shared;
+        if stopped.load(Ordering::Relaxed) || self.status.has_changed().is_err() {
+            let reason = "shut down".to_owned();
+            return Err(ReadError::Closed { reason });
+        }
+        let waited = host.clock.now().since(begun);
+        let lacks_quorum = why == Unconfirmed::NoQuorum || self.lacks_quorum();
+        let GroupStatus {
+            leader, is_leader, ..
+        } = *self.status.borrow();
+        let other_leads = leader.is_some_and(|leader| leader != config.node);
+        if other_leads || !is_leader && waited >= timeouts.leader_wait() {
+            Err(ReadError::NotLeader { leader })
+        } else if lacks_quorum && waited >= timeouts.quorum_contact() {
+            Err(ReadError::NoQuorum)
+        } else {
+            Ok(())
         }
     }
 
@@ -807,6 +816,10 @@ impl Inner {
         let deadline = self.leader_deadline();
         loop {
             match self.raft.as_leader() {
+                Ok(_) if self.lacks_quorum() => {
+                    self.retry_write(ForwardToLeader::empty().into(), deadline)
+                        .await?
+                }
                 Ok(_) => return Ok(()),
                 Err(forward) => {
                     self.retry_write(ClientWriteError::ForwardToLeader(forward), deadline)
@@ -979,6 +992,9 @@ async fn drive_snapshots(
             {
                 return;
             }
+            shared
+                .purge_to
+                .fetch_max(keep_from.saturating_sub(1), Ordering::Relaxed);
         }
     };
     let relieve = relieve_disk(&shared, &wal);

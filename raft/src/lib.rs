@@ -15,7 +15,8 @@
 //! Caveats: openraft 0.10 is an alpha, pinned exactly; formats on disk and on the wire are our own
 //! (`codec`, `rpc`), so a new version of it changes neither. A term has at most one leader, as in
 //! the paper: fencing by term depends on it. Reads use ReadIndex, never a lease (`read_index`). A
-//! node that was leader before a restart has to be elected again.
+//! node that was leader before a restart has to be elected again. openraft keeps no time:
+//! `election` does, with timeouts that follow the network (`timeouts`).
 
 #![forbid(unsafe_code)]
 
@@ -26,10 +27,10 @@ mod committed;
 mod config;
 mod disk_check;
 mod disks;
+mod election;
 mod error;
 mod found;
 mod group;
-mod heartbeat;
 mod machine;
 mod network;
 mod peers;
@@ -38,9 +39,12 @@ mod readmit;
 mod recover;
 mod rpc;
 mod runtime;
+mod server;
+mod slow_leader;
 mod snapshot;
 mod store;
 mod terms;
+mod timeouts;
 mod types;
 mod vote_wait;
 pub mod wal;

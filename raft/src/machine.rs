@@ -27,6 +27,7 @@ use crate::group::GroupStatus;
 use crate::read_index::ReadIndex;
 use crate::snapshot::{SnapshotDir, SnapshotFile};
 use crate::terms;
+use crate::timeouts::Timeouts;
 use crate::types::{EntryPayload, LogId, Response, SnapshotMeta, StoredMembership, Types, log_pos};
 use crate::vote_wait::VoteWait;
 use crate::wal::{LogPos, SnapshotSpace};
@@ -149,6 +150,11 @@ pub(crate) struct Shared {
     /// When peers last answered this node as a leader, and when it last heard from its own leader.
     pub check_quorum: CheckQuorum,
     pub read_index: ReadIndex,
+    pub timeouts: Timeouts,
+    /// Signalled when entries were added to the log.
+    pub appended: Notify,
+    /// The index up to which the log is to be purged, once no follower is being sent those entries.
+    pub purge_to: AtomicU64,
     /// How long elections take on slow disks.
     pub vote_wait: VoteWait,
     /// The known states of the other members' disks.
@@ -176,6 +182,9 @@ impl Shared {
         let (_, shortest, _) = config.millis();
         Ok(Shared {
             vote_wait: VoteWait::new(Duration::from_millis(shortest)),
+            timeouts: Timeouts::new(&config),
+            appended: Notify::new(),
+            purge_to: AtomicU64::new(0),
             snapshots: SnapshotDir::open(host.disk.clone(), &config.snapshot_dir)?,
             config,
             host,
@@ -263,6 +272,16 @@ impl Shared {
         self.relief_bytes.store(due.relief(), Ordering::Relaxed);
         let file_bytes = current.as_ref().map_or(0, |file| file.file_bytes);
         due.is_due(&self.config, file_bytes)
+    }
+
+    /// Whether a quorum has answered this node as a leader within this time.
+    pub fn has_heard_quorum(&self, within: Duration) -> bool {
+        if self.alone.load(Ordering::Relaxed) {
+            return true;
+        }
+        let now = self.host.clock.now();
+        let answered = self.check_quorum.quorum_answered(self.config.node, now);
+        answered.is_some_and(|at| now.since(at) <= within)
     }
 
     /// Notes this node's role in the group.

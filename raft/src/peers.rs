@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use host::BoxFuture;
 
 pub use crate::rpc::RpcKind;
@@ -25,8 +26,8 @@ pub enum PeerError {
     Refused(String),
 }
 
-/// Carries requests to peers. An implementation gives up after `timeout`, delivers a request at
-/// most once, and may lose, delay and reorder requests.
+/// Carries requests to peers. An implementation gives the peer `timeout` to answer, beyond the time
+/// that the network takes. It delivers a request at most once, and may lose, delay and reorder requests.
 pub trait Peers: Send + Sync + 'static {
     /// Sends a request to node `to`, which the group's membership describes by `member`, and waits
     /// for its answer.
@@ -39,6 +40,25 @@ pub trait Peers: Send + Sync + 'static {
         body: Bytes,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Bytes, PeerError>>;
+
+    /// Sends a request whose answer is not needed.
+    fn send(&self, to: u64, group: GroupId, kind: RpcKind, body: Bytes);
+
+    /// Whether all peers put appends, and pieces of snapshots, back in order. Releases before 0.5.0
+    /// do not, and get one at a time.
+    fn accept_pipelining(&self) -> bool {
+        true
+    }
+
+    /// The measured round trip to a node.
+    fn round_trip(&self, _to: u64) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Whether a large append is still on its way to a node, over a connection that works.
+    fn is_sending(&self, _to: u64) -> bool {
+        false
+    }
 }
 
 /// For a group whose only member is this node.
@@ -46,6 +66,8 @@ pub trait Peers: Send + Sync + 'static {
 pub struct NoPeers;
 
 impl Peers for NoPeers {
+    fn send(&self, _to: u64, _group: GroupId, _kind: RpcKind, _body: Bytes) {}
+
     fn call(
         &self,
         to: u64,
@@ -127,7 +149,24 @@ struct LocalPeersOf {
     all: LocalPeers,
 }
 
+impl LocalPeersOf {
+    fn reachable(&self, to: u64, group: GroupId) -> Option<Arc<dyn Responder>> {
+        let local = self.all.lock();
+        let member = local.members.get(&(to, group));
+        member
+            .filter(|_| !local.cut.contains(&(self.from, to)))
+            .cloned()
+    }
+}
+
 impl Peers for LocalPeersOf {
+    fn send(&self, to: u64, group: GroupId, kind: RpcKind, body: Bytes) {
+        if let Some(member) = self.reachable(to, group) {
+            // The first poll hands the request to the member's core task.
+            drop(member.respond(kind, body).now_or_never());
+        }
+    }
+
     fn call(
         &self,
         to: u64,
@@ -137,12 +176,9 @@ impl Peers for LocalPeersOf {
         body: Bytes,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Bytes, PeerError>> {
-        let local = self.all.lock();
-        let cut = local.cut.contains(&(self.from, to));
-        let member = local.members.get(&(to, group)).cloned();
-        drop(local);
+        let member = self.reachable(to, group);
         Box::pin(async move {
-            let Some(member) = member.filter(|_| !cut) else {
+            let Some(member) = member else {
                 return Err(PeerError::Unreachable(format!("node {to} is cut off")));
             };
             let answer = tokio::time::timeout(timeout, member.respond(kind, body)).await;

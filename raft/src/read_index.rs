@@ -14,8 +14,8 @@
 //!
 //! This is ReadIndex (Ongaro, Consensus: Bridging Theory and Practice, section 6.4) with a request
 //! that asks only for the term. openraft sends heartbeats instead, which at each node pass through
-//! the core task that also drives the log. That remains the fallback when there is no quick answer:
-//! no committed entry of this term yet, no quorum, or another leader.
+//! the core task that also drives the log. Its version must not be used beside pipelined
+//! appends: it takes the answer to one request for that to a later one with the same last entry.
 //!
 //! A voter that asks for a read position sends its own voted term along, see [`VoterConfirmation`].
 //! That counts as its answer, because it was taken after its readers asked. In a group of three,
@@ -129,6 +129,14 @@ fn is_majority(voters: &BTreeSet<u64>, agreed: &BTreeSet<u64>) -> bool {
     voters.intersection(agreed).count() > voters.len() / 2
 }
 
+/// Why a reader has got no position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Unconfirmed {
+    /// This node does not lead, or has yet to commit an entry of its term.
+    NotLeading,
+    NoQuorum,
+}
+
 /// Confirms with a quorum that this node still leads.
 pub(crate) struct Confirmer {
     pub shared: Arc<Shared>,
@@ -137,10 +145,9 @@ pub(crate) struct Confirmer {
 }
 
 impl Confirmer {
-    /// The read position, if this node leads and a quorum confirms it quickly. `None`: no quick
-    /// answer, ask openraft.
-    pub async fn confirm(&self, witness: Option<VoterConfirmation>) -> Option<LogPos> {
-        let lead = self.lead()?;
+    /// The read position, if this node leads and a quorum confirms it.
+    pub async fn confirm(&self, witness: Option<VoterConfirmation>) -> Result<LogPos, Unconfirmed> {
+        let lead = self.lead().ok_or(Unconfirmed::NotLeading)?;
         let mut agreed = BTreeSet::from([self.shared.config.node]);
         if let Some(VoterConfirmation { node, term }) = witness
             && !self.shared.disks.is_older(node)
@@ -149,7 +156,7 @@ impl Confirmer {
             agreed.insert(node);
         }
         let confirmed = lead.is_quorum(&agreed) || self.round(&lead, agreed).await;
-        confirmed.then_some(lead.pos)
+        confirmed.then_some(lead.pos).ok_or(Unconfirmed::NoQuorum)
     }
 
     /// The read position, if this node leads and is a quorum by itself.
@@ -255,10 +262,9 @@ impl Confirmer {
         }
     }
 
-    /// The highest term in which a voter has voted, if it answers within a heartbeat interval.
+    /// The highest term in which a voter has voted, if it answers in time.
     async fn ask(&self, node: u64, member: Member) -> (u64, Option<u64>) {
-        let (heartbeat, _, _) = self.shared.config.millis();
-        let timeout = Duration::from_millis(heartbeat);
+        let timeout = self.shared.timeouts.quorum_contact();
         let group = self.shared.config.group;
         let kind = RpcKind::VotedTerm;
         let call = self

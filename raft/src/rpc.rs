@@ -38,6 +38,9 @@ pub enum RpcKind {
     /// A voter reports what its disk holds, and asks whether it held more before. Release 0.1.0
     /// does not support it.
     DiskReport,
+    /// Like [`RpcKind::AppendEntries`], but the entry before these is in an earlier request, for
+    /// which the receiver waits. See [`crate::Peers::accept_pipelining`].
+    AppendNext,
 }
 
 impl RpcKind {
@@ -51,6 +54,7 @@ impl RpcKind {
             RpcKind::Snapshot => 5,
             RpcKind::VotedTerm => 6,
             RpcKind::DiskReport => 7,
+            RpcKind::AppendNext => 8,
         }
     }
 
@@ -64,6 +68,7 @@ impl RpcKind {
             5 => Some(RpcKind::Snapshot),
             6 => Some(RpcKind::VotedTerm),
             7 => Some(RpcKind::DiskReport),
+            8 => Some(RpcKind::AppendNext),
             _ => None,
         }
     }
@@ -500,7 +505,7 @@ mod tests {
         for number in 0..=255 {
             assert_eq!(
                 RpcKind::from_u8(number).map_or(0, RpcKind::to_u8),
-                if number <= 7 { number } else { 0 }
+                if number <= 8 { number } else { 0 }
             );
         }
     }

@@ -17,7 +17,6 @@ use openraft_rt_tokio::TokioRuntime;
 use tokio::task::JoinHandle;
 
 use crate::config::GroupClass;
-pub(crate) use time::extend_timeout;
 pub use time::simulate_this_thread;
 use time::{Elapsed, GroupInstant, GroupRng, Sleep, Timeout};
 

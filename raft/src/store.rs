@@ -19,8 +19,8 @@ use crate::wal::{EntryKind, Wal};
 /// How much of the log is read at once for the apply task: bounds memory after a restart.
 const READ_BYTES_MAX: u64 = 4 << 20;
 
-/// How much of the log a follower is sent at once, except for a single larger entry: it has to
-/// arrive and be written within little more than a heartbeat interval.
+/// How much of the log a follower is sent at once, except for a single larger entry: the follower
+/// writes one request while the next ones are on their way.
 const SEND_BYTES_MAX: u64 = 256 << 10;
 
 /// Appends up to this size may be written by the core task itself, see [`Shared::may_write`]. With
@@ -194,11 +194,13 @@ impl RaftLogStorage<Types> for GroupStore {
         } else {
             Inline::Never
         };
-        match inline {
+        let queued = match inline {
             Inline::Now => self.wal.append_now(self.group, entries, done),
             Inline::AfterSending => self.wal.append_at_last(self.group, entries, done),
             Inline::Never => self.wal.append(self.group, entries, done),
-        }
+        };
+        self.shared.appended.notify_waiters();
+        queued
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {

@@ -1,23 +1,16 @@
 //! Gives an election the time that slow disks need.
 //!
-//! A vote counts once it is on the voter's disk. openraft waits for votes for the minimum election
-//! timeout, and the next candidate soon asks again, in a new term. If each sync takes longer than
+//! A vote counts once it is on the voter's disk. A candidate waits for votes for the minimum
+//! election timeout, and the next candidate soon asks again, in a new term. If each sync takes longer than
 //! that, because another process writes gigabytes or a network volume stalls, the group never gets
 //! a leader. So the second election in a row without a leader waits twice as long for votes as the
 //! first, the third twice as long as the second, and so on. Until that time is over, nobody who
 //! voted starts another election.
 
-use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::select;
 use host::Instant;
-use openraft::Raft;
 use tokio::sync::watch;
-
-use crate::machine::{Machine, Shared};
-use crate::types::Types;
 
 /// No election waits longer for votes than this, unless the election timeout is longer.
 const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -89,7 +82,7 @@ impl VoteWait {
         if elections.term <= elections.led_term {
             Some(Instant::from_nanos(0))
         } else {
-            // openraft itself sees to it that the first elections are some time apart.
+            // The random part of the election timeout keeps the first elections apart.
             match self.wait(&elections) {
                 wait if wait == self.shortest => elections.voted,
                 wait => Some(elections.voted? + wait),
@@ -101,24 +94,6 @@ impl VoteWait {
         let in_vain = elections.term.saturating_sub(elections.led_term + 1);
         let doubled = 1 << in_vain.min(16);
         (self.shortest * doubled).min(WAIT_MAX.max(self.shortest))
-    }
-}
-
-/// Allows elections when they may begin, for as long as the group runs.
-pub(crate) async fn run(shared: Arc<Shared>, raft: Raft<Types, Machine>) {
-    let clock = &shared.host.clock;
-    let mut changes = shared.vote_wait.elections.subscribe();
-    loop {
-        changes.mark_unchanged();
-        let next = shared.vote_wait.next_election();
-        let is_due = next.is_some_and(|next| next <= clock.now());
-        raft.runtime_config().elect(is_due);
-        let changed = pin!(changes.changed());
-        match next {
-            Some(next) if !is_due => drop(select(changed, clock.sleep_until(next)).await),
-            // Cannot fail: `shared` has the sender.
-            Some(_) | None => drop(changed.await),
-        }
     }
 }
 

@@ -28,6 +28,7 @@ mod scan;
 mod segment;
 mod snapshot_space;
 mod tail;
+mod watchdog;
 mod writer;
 
 pub(crate) use error::RECOVERY;
@@ -54,6 +55,7 @@ use scan::RecordLocation;
 use segment::{Segment, Spares};
 use snapshot_space::SnapshotSpaces;
 use tail::Tail;
+use watchdog::DiskWatchdog;
 
 /// A batch is closed when its records reach this size, or an eighth of a segment. A single request
 /// may exceed it.
@@ -102,7 +104,8 @@ pub enum WrittenBy {
     /// Dedicated threads.
     Threads,
     /// A task, for simulations on one thread. Each time it is woken, it waits for the given time,
-    /// which stands for the disk's, and writes all that is queued.
+    /// which stands for the disk's, and writes all that is queued. Callers never write by
+    /// themselves, because that would take no time.
     Task(Duration),
 }
 
@@ -139,7 +142,7 @@ pub struct Wal {
     shared: Arc<Shared>,
     writer: Arc<Mutex<writer::Writer>>,
     inline: Arc<writer::InlineWriter>,
-    /// The writer, then the thread that keeps segments in reserve.
+    /// The writer, then the watchdog and the thread that keeps segments in reserve.
     threads: Mutex<Vec<ThreadHandle>>,
 }
 
@@ -155,6 +158,7 @@ struct Shared {
     spares_changed: Condvar,
     snapshot_spaces: SnapshotSpaces,
     disk_low: AtomicBool,
+    watchdog: DiskWatchdog,
     fatal: FatalHook,
     metrics: WalMetrics,
 }
@@ -356,6 +360,7 @@ impl Wal {
             spares_changed: Condvar::new(),
             snapshot_spaces: SnapshotSpaces::default(),
             disk_low: AtomicBool::new(false),
+            watchdog: DiskWatchdog::default(),
             fatal,
             metrics,
             config,
@@ -387,6 +392,9 @@ impl Wal {
                     "wal-writer",
                     Box::new(move || writer::run(&writer, &thread)),
                 )?;
+                let (watched, own_host) = (shared.clone(), host.clone());
+                let watch = move || watched.watchdog.run(&own_host);
+                wal.start(host, "wal-watchdog", Box::new(watch))?;
                 wal.start(host, "wal-spare", Box::new(move || shared.make_spares()))?;
             }
             WrittenBy::Task(pause) => {
@@ -396,7 +404,9 @@ impl Wal {
                     while writer::write_due(&writer, &shared) {
                         drop(shared.keep_spares(shared.lock_spares()));
                         shared.work.task.notified().await;
+                        shared.watchdog.begin_write(clock.now());
                         clock.sleep(pause).await;
+                        shared.watchdog.end_write();
                     }
                 };
                 drop(host.spawn.spawn("wal-writer", Box::pin(write)));
@@ -430,6 +440,11 @@ impl Wal {
     /// deletions, truncations, membership changes and snapshots may go on; the reserve is for them.
     pub fn disk_low(&self) -> bool {
         self.shared.disk_low.load(Ordering::Relaxed)
+    }
+
+    /// For how long the log has been waiting for its current write or sync.
+    pub(crate) fn disk_wait(&self) -> Duration {
+        self.shared.watchdog.waited(self.shared.clock.now())
     }
 
     /// For a group to report the disk space that its next snapshot needs.
@@ -703,6 +718,7 @@ impl Wal {
             (None, _) => {}
         }
         self.shared.stop_spares();
+        self.shared.watchdog.stop();
         for thread in threads {
             thread.join();
         }

@@ -8,6 +8,7 @@ mod formation;
 mod handover;
 mod lagging;
 mod membership;
+mod networks;
 mod nodes;
 mod placement;
 mod pool;

@@ -18,7 +18,7 @@ use mesh::{DetourTransport, FaultTransport, Faults, SimNet, Timing, Transport};
 use node::env::commit::Committer;
 use node::env::{Env, Machine, merge};
 use node::lead::{ClusterDependencies, Clusters};
-use node::membership::{Neighbours, leases, level, members, placement};
+use node::membership::{Neighbours, leadership, leases, level, members, placement};
 use node::raft_peers::{Groups, MeshPeers};
 use raft::{
     ENV_GROUP, Election, FatalHook, GroupClass, GroupConfig, Member, RaftGroup, Wal, WalConfig,
@@ -291,7 +291,7 @@ impl Sim {
                 Path::new(SNAPSHOTS).join("env"),
             )
         };
-        let peers = MeshPeers::new(transport.clone());
+        let peers = MeshPeers::new(transport.clone(), storage.clone());
         let group =
             RaftGroup::start(config, &host, wal.clone(), machine, peers, fatal.clone()).await?;
         let groups = Arc::new(Groups::default());
@@ -311,7 +311,6 @@ impl Sim {
             marks,
             host.clone(),
             transport.clone(),
-            Election::Lan,
         );
         let (committer, commit) = Committer::new(env.clone());
         spawn("group-commit", commit);
@@ -357,6 +356,8 @@ impl Sim {
             clusters.clone(),
         );
         spawn("placement", Box::pin(place));
+        let move_leaders = leadership::run(env.clone(), clusters.clone());
+        spawn("leadership", Box::pin(move_leaders));
         let args = StartArgs {
             data_dir: Some("/data".into()),
             ..StartArgs::default()

@@ -180,7 +180,8 @@ pub struct StartArgs {
     /// off. By default, 10.
     #[arg(long, env = "CLUSTERD_CHECKPOINT_SECONDS")]
     pub checkpoint_seconds: Option<u32>,
-    /// Election time-outs: lan, dev or wan.
+    /// Election time-outs: lan for round trips up to 150 ms, dev for a busy laptop, or wan for up to
+    /// 600 ms.
     #[arg(long, env = "CLUSTERD_ELECTION")]
     pub election: Option<String>,
     /// How long a node continues to serve after SIGTERM while /readyz returns 503, so that a load

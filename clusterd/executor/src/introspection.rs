@@ -33,7 +33,7 @@ use system_catalog::BuiltinCtx;
 use system_catalog::table::Table;
 
 /// Relations that [show activity](shows_activity), besides statistics and statuses.
-const ACTIVITY_RELATIONS: [&str; 23] = [
+const ACTIVITY_RELATIONS: [&str; 24] = [
     "mz_wallclock_global_lag",
     "mz_cluster_replica_status_history",
     "mz_pooled_replicas",
@@ -49,6 +49,7 @@ const ACTIVITY_RELATIONS: [&str; 23] = [
     "mz_events",
     "mz_metrics_history",
     "mz_node_round_trips",
+    "mz_slow_links",
     "mz_object_lag",
     "mz_frontiers",
     "mz_node_liveness",
@@ -139,6 +140,7 @@ fn node_rows(
         "mz_events" => events::events(attempt, &mut table)?,
         "mz_metrics_history" => metrics::history(attempt.reports(), &mut table),
         "mz_node_round_trips" => metrics::round_trips(attempt.reports(), &mut table),
+        "mz_slow_links" => metrics::slow_links(attempt, &mut table),
         "mz_object_lag" => metrics::object_lag(attempt, &view.state, &mut table),
         "mz_wallclock_global_lag" => metrics::lag_intervals(attempt, &view.state, &mut table),
         "mz_cluster_replica_status_history" => node::process_statuses(attempt.adapter, &mut table),

@@ -128,7 +128,7 @@ async fn open_env(
     .expect("a directory");
     let (machine, _, storage) = Machine::new(&files);
     let marks = machine.marks();
-    let peers = MeshPeers::new(Arc::clone(transport));
+    let peers = MeshPeers::new(Arc::clone(transport), storage.clone());
     let group = RaftGroup::start(config, host, Arc::clone(&wal), machine, peers, fatal_hook());
     let group = group.await.expect("a group");
     groups.join(ENV_GROUP, group.responder());
@@ -139,7 +139,6 @@ async fn open_env(
         marks,
         host.clone(),
         Arc::clone(transport),
-        Election::Dev,
     );
     (wal, env)
 }

@@ -8,14 +8,17 @@
 //! `time` is the environment's time on this node. [`clocks`] compares the nodes' wall clocks, and
 //! [`steering`] derives the time from them.
 
+pub mod chunks;
 pub(crate) mod claims;
 pub mod clocks;
 pub mod commit;
 mod growth;
+mod health;
 mod leader;
 pub mod locks;
 pub mod new_keys;
 pub mod outage;
+pub mod pacing;
 pub mod reports;
 mod serve;
 pub mod steering;
@@ -31,7 +34,7 @@ use host::Host;
 use host::metrics::{BusyMeter, Gauge, gauge_f64};
 use mesh::Transport;
 use parking_lot::Mutex;
-use raft::{Committed, Election, RaftGroup, SnapshotWriter, StateMachine};
+use raft::{Committed, RaftGroup, SnapshotWriter, StateMachine};
 use repr::error::Result;
 use repr::{Feature, NodeId, SqlError, SqlState, Timestamp};
 use state::{Command, Outcome, State, Txn};
@@ -238,8 +241,6 @@ pub struct Env {
     files: Arc<PartFiles>,
     host: Host,
     transport: Arc<dyn Transport>,
-    /// How long a request searches for a leader before it fails.
-    patience: Duration,
     /// Set when the last request found no leader: the next ones then wait only a tenth of
     /// `patience`, so that they fail fast on the minority side of a partition.
     abandoned: AtomicBool,
@@ -255,6 +256,8 @@ pub struct Env {
     /// Whether a transaction was `Stale` since the last call of `take_stale_commit`.
     had_stale_commit: AtomicBool,
     locks: locks::NodeLocks,
+    chunk_order: chunks::ChunkOrder,
+    apply_progress: health::ApplyProgress,
     pub(crate) neighbours: reports::NeighbourTable,
     pub(crate) claims: claims::Claims,
 }
@@ -267,7 +270,6 @@ impl Env {
         marks: StateHashHistory,
         host: Host,
         transport: Arc<dyn Transport>,
-        election: Election,
     ) -> Arc<Env> {
         let clocks = Clocks::new(transport.node());
         let env = Arc::new(Env {
@@ -276,7 +278,6 @@ impl Env {
             files,
             host,
             transport,
-            patience: 2 * election.leader_wait(),
             abandoned: AtomicBool::new(false),
             memory_low: AtomicBool::new(false),
             clocks,
@@ -285,6 +286,8 @@ impl Env {
             committer: OnceLock::new(),
             had_stale_commit: AtomicBool::new(false),
             locks: locks::NodeLocks::new(),
+            chunk_order: chunks::ChunkOrder::default(),
+            apply_progress: health::ApplyProgress::default(),
             neighbours: reports::NeighbourTable::default(),
             claims: claims::Claims::default(),
         });
@@ -380,7 +383,7 @@ impl Env {
         tokio::select! {
             biased;
             _ = heard => {}
-            () = self.host.clock.sleep(self.patience) => tracing::warn!("leadership transfer timed out"),
+            () = self.host.clock.sleep(self.patience()) => tracing::warn!("leadership transfer timed out"),
         }
     }
 
@@ -501,6 +504,7 @@ impl Env {
             set(&stored, view.stored_bytes() as f64);
             set(&applied, view.applied() as f64);
             let progress = self.group.progress();
+            self.apply_progress.observe(progress, self.host.clock.now());
             let lacks = progress.committed.unwrap_or(0);
             let lacks = lacks.saturating_sub(progress.applied.unwrap_or(0));
             set(&behind, lacks as f64);

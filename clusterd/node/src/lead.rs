@@ -231,7 +231,7 @@ impl Shared {
         let query_bytes = usize::try_from(limit_bytes / PEEK_QUERIES_PART).unwrap_or(usize::MAX);
         Arc::new(Shared {
             node: transport.node(),
-            peers: MeshPeers::new(Arc::clone(&transport)),
+            peers: MeshPeers::new(Arc::clone(&transport), env.storage().clone()),
             stopping: AtomicBool::new(false),
             peek_ids: AtomicU64::new(0),
             peek_base: host.rng.next_u64(),
@@ -469,6 +469,17 @@ impl Clusters {
         let sites = self.all_sites().into_iter();
         let all = sites.map(|site| async move { site.hand_over().await });
         futures::future::join_all(all).await;
+    }
+
+    /// Transfers the leadership of one CLUSTER, if this node has it.
+    pub async fn hand_over_to(&self, cluster: ClusterId, successor: NodeId) {
+        if let Some(site) = self
+            .all_sites()
+            .into_iter()
+            .find(|site| site.cluster == cluster)
+        {
+            site.hand_over_to(successor).await;
+        }
     }
 
     /// Stops the replicas' workers and this node's group memberships, after which nothing is

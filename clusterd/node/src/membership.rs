@@ -7,6 +7,7 @@
 //! changed; [`zones`] reports whether a zone could be lost.
 
 pub mod keys;
+pub mod leadership;
 pub mod leases;
 pub mod level;
 pub mod members;

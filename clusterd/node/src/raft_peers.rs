@@ -2,15 +2,16 @@
 
 use bytes::Bytes;
 use host::BoxFuture;
-use mesh::{CallError, Message, Request, Transport};
+use mesh::{CallError, LinkStats, Message, Request, Transport};
 use parking_lot::RwLock;
 use protocol::raft::RaftFrame;
 use protocol::{Kind, Lane};
 use raft::{GroupId, Member, PeerError, Peers, Responder, RpcKind};
-use repr::NodeId;
+use repr::{Feature, NodeId};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
+use storage::Storage;
 
 /// The kind of an answer that is an error; its payload is the reason.
 const REFUSED: u8 = 0;
@@ -73,11 +74,15 @@ impl Groups {
 }
 
 /// Sends requests to the members of groups on other nodes.
-pub struct MeshPeers(Arc<dyn Transport>);
+pub struct MeshPeers {
+    transport: Arc<dyn Transport>,
+    /// ENV's state, for its feature level.
+    storage: Storage,
+}
 
 impl MeshPeers {
-    pub fn new(transport: Arc<dyn Transport>) -> Arc<MeshPeers> {
-        Arc::new(MeshPeers(transport))
+    pub fn new(transport: Arc<dyn Transport>, storage: Storage) -> Arc<MeshPeers> {
+        Arc::new(MeshPeers { transport, storage })
     }
 }
 
@@ -91,24 +96,63 @@ impl Peers for MeshPeers {
         body: Bytes,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Bytes, PeerError>> {
-        let lane = match kind {
-            RpcKind::Snapshot => Lane::Bulk,
-            RpcKind::AppendEntries
-            | RpcKind::Vote
-            | RpcKind::PreVote
-            | RpcKind::TransferLeader
-            | RpcKind::VotedTerm
-            | RpcKind::DiskReport => Lane::Raft,
-        };
-        let frame = RaftFrame {
-            group: group.0,
-            kind: kind.to_u8(),
-            payload: body,
-        };
-        let message = Message::new(lane, Kind::RAFT, frame.encode());
-        let call = self.0.call(NodeId(to), message, timeout);
+        let call = self
+            .transport
+            .call(NodeId(to), message(group, kind, body), timeout);
         Box::pin(async move { answer(kind, call.await) })
     }
+
+    fn send(&self, to: u64, group: GroupId, kind: RpcKind, body: Bytes) {
+        // Such a request may be lost anyway.
+        let _ = self.transport.send(NodeId(to), message(group, kind, body));
+    }
+
+    fn accept_pipelining(&self) -> bool {
+        self.storage
+            .view()
+            .catalog()
+            .level
+            .has(Feature::AppendStreams)
+    }
+
+    fn round_trip(&self, to: u64) -> Duration {
+        self.transport.round_trip(NodeId(to))
+    }
+
+    fn is_sending(&self, to: u64) -> bool {
+        raft_link(&*self.transport, NodeId(to)).is_some_and(|link| link.queued_bytes > 0)
+    }
+}
+
+/// The statistics of the link that carries Raft's messages to and from a peer: the relay's, if there
+/// is one.
+pub(crate) fn raft_link(transport: &dyn Transport, peer: NodeId) -> Option<LinkStats> {
+    let links = transport.stats();
+    let to = |node| {
+        links
+            .iter()
+            .find(|link| link.peer == node && link.lane == Lane::Raft)
+    };
+    to(to(peer)?.via.unwrap_or(peer)).cloned()
+}
+
+fn message(group: GroupId, kind: RpcKind, body: Bytes) -> Message {
+    let lane = match kind {
+        RpcKind::Snapshot => Lane::Bulk,
+        RpcKind::AppendEntries
+        | RpcKind::AppendNext
+        | RpcKind::Vote
+        | RpcKind::PreVote
+        | RpcKind::TransferLeader
+        | RpcKind::VotedTerm
+        | RpcKind::DiskReport => Lane::Raft,
+    };
+    let frame = RaftFrame {
+        group: group.0,
+        kind: kind.to_u8(),
+        payload: body,
+    };
+    Message::new(lane, Kind::RAFT, frame.encode())
 }
 
 fn answer(kind: RpcKind, answered: Result<Bytes, CallError>) -> Result<Bytes, PeerError> {

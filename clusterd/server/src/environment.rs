@@ -108,7 +108,7 @@ pub(super) async fn open(
     });
     let merge = merge(state, storage.clone(), host.clone());
     drop(host.spawn.spawn("merge", Box::pin(merge)));
-    let peers = MeshPeers::new(Arc::clone(transport));
+    let peers = MeshPeers::new(Arc::clone(transport), storage.clone());
     let group =
         RaftGroup::start(group, host, Arc::clone(&wal), machine, peers, fatal_hook()).await?;
     groups.join(ENV_GROUP, group.responder());
@@ -126,7 +126,6 @@ pub(super) async fn open(
         marks,
         host.clone(),
         Arc::clone(transport),
-        election(config),
     );
     Ok((wal, env))
 }

@@ -26,7 +26,7 @@ use node::env::commit::Committer;
 use node::fatal::fatal_hook;
 use node::lead::{ClusterDependencies, Clusters};
 use node::membership::keys::{self, KeyManager};
-use node::membership::{Neighbours, leases, level, members, placement, seek};
+use node::membership::{Neighbours, leadership, leases, level, members, placement, seek};
 use node::raft_peers::Groups;
 use node::replica::memory::NodeMemory;
 use parking_lot::Mutex;
@@ -251,6 +251,7 @@ impl Server {
             Arc::clone(&neighbours),
             Arc::clone(&clusters),
         );
+        let move_leaders = leadership::run(Arc::clone(&env), Arc::clone(&clusters));
         let (adapter, forget_task) = Adapter::new(
             config.clone(),
             host.clone(),
@@ -279,6 +280,7 @@ impl Server {
         let announce = location::announce(location, Arc::clone(&env), host.clone());
         spawn("location", Box::pin(announce));
         let end_leases = leases::run(Arc::clone(&env), host.clone(), neighbours);
+        spawn("leadership", Box::pin(move_leaders));
         spawn("leases", Box::pin(end_leases));
         spawn("placement", Box::pin(place));
         spawn(
@@ -404,7 +406,7 @@ impl Server {
         tokio::select! {
             biased;
             () = self.adapter.sequences.release_all() => {}
-            () = clock.sleep(RETURN_WITHIN) => {}
+            () = clock.sleep(self.adapter.env.with_round_trips(RETURN_WITHIN)) => {}
         }
         self.adapter.clusters.shutdown().await;
         self.adapter.env.shutdown().await;

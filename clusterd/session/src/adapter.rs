@@ -302,8 +302,8 @@ impl Adapter {
     /// keep a majority if another node was lost.
     ///
     /// # Errors
-    /// The reason: the node is draining, its groups are being formed, it has not caught up, or
-    /// there is no leader.
+    /// The reason: the node is draining, its groups are being formed, it is stalled or has not
+    /// caught up, or there is no leader.
     pub async fn readiness(&self) -> Result<(), String> {
         // After ALTER NODE ... DRAIN, load balancers should send clients elsewhere, too.
         let leaves = {
@@ -317,13 +317,17 @@ impl Adapter {
         if !self.clusters.are_formed() {
             return Err("not ready: the groups of clusters are being formed".to_owned());
         }
+        self.env
+            .check_progress()
+            .map_err(|reason| format!("not ready: {reason}"))?;
+        let within = self.env.with_round_trips(READY_WITHIN);
         tokio::select! {
             biased;
             point = self.read_points.join() => match point {
                 Ok(_) => Ok(()),
                 Err(error) => Err(format!("not ready: {error}")),
             },
-            () = self.host.clock.sleep(READY_WITHIN) => Err("not ready: no read point within 2 s".to_owned()),
+            () = self.host.clock.sleep(within) => Err(format!("not ready: no read point within {} s", within.as_secs())),
         }
     }
 

@@ -121,7 +121,7 @@ pub async fn confirm_rights(attempt: &Attempt<'_>) -> Result<()> {
     let confirmed = tokio::select! {
         biased;
         point = adapter.read_points.join_unless_cut_off() => matches!(point, Ok(Some(_))),
-        () = adapter.host.clock.sleep(CONFIRM_WITHIN) => false,
+        () = adapter.host.clock.sleep(adapter.env.with_round_trips(CONFIRM_WITHIN)) => false,
     };
     if confirmed || age.is_some_and(|age| age < age_max) {
         Ok(())

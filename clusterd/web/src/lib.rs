@@ -194,7 +194,12 @@ async fn readyz(Ready(adapter): Ready, RawQuery(query): RawQuery) -> Response {
         let mut options = query.iter().flat_map(|query| query.split('&'));
         options.any(|option| option.strip_suffix("=true").unwrap_or(option) == name)
     };
-    let ready = adapter.readiness().await;
+    let ready = match adapter.readiness().await {
+        Ok(()) if asks("leader") && !adapter.env.group().is_leader() => {
+            Err("not the leader".to_owned())
+        }
+        ready => ready,
+    };
     let clusters = &adapter.clusters;
     let missing = match ready {
         Ok(()) if asks("hydrated") => clusters.unbuilt_here(),

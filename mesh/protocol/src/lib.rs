@@ -49,4 +49,4 @@ pub use compute::{
 pub use detour::Detour;
 pub use env::{ProposeAnswer, ReadPointAnswer, ReadPointCall, TurnCall};
 pub use mesh::{Kind, Lane};
-pub use node::{Cancel, NodeInfo, SecretsKeys, SecretsKeysCall};
+pub use node::{Cancel, LeaderFitness, NodeInfo, SecretsKeys, SecretsKeysCall};

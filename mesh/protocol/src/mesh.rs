@@ -192,6 +192,9 @@ impl Kind {
     /// answer is a `bool`: whether it has committed all that its server had when the call arrived.
     /// Sent from feature level 3 on.
     pub const RECENCY: Kind = Kind(46);
+    /// From a leader to another voter, on [`Lane::Control`]: how well could it lead? The answer is a
+    /// [`LeaderFitness`](crate::LeaderFitness). Sent from feature level 4 on.
+    pub const LEADER_FITNESS: Kind = Kind(47);
 }
 
 impl fmt::Display for Kind {

@@ -1,5 +1,6 @@
 //! Messages between nodes about themselves and their sessions.
 
+use repr::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,6 +20,15 @@ pub struct NodeInfo {
     pub draining: bool,
     /// Hash of ENV's state at an index: equal on all nodes.
     pub hash: Option<(u64, u64)>,
+}
+
+/// A node's answer to [`Kind::LEADER_FITNESS`](crate::Kind::LEADER_FITNESS).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaderFitness {
+    /// The node is active and applies the log, and its disk is quick and has room.
+    pub is_healthy: bool,
+    /// Round trips in microseconds to the nodes that answer it, and 0 to itself.
+    pub round_trips_us: BTreeMap<NodeId, u64>,
 }
 
 /// A cancel request of the Postgres protocol that reached another node than its session's
@@ -50,6 +60,7 @@ impl fmt::Debug for SecretsKeys {
 crate::message!(VERSION, NodeInfo, BYTES_MAX);
 crate::message!(VERSION, SecretsKeysCall, BYTES_MAX);
 crate::message!(VERSION, SecretsKeys, BYTES_MAX);
+crate::message!(VERSION, LeaderFitness, BYTES_MAX);
 crate::message!(VERSION, Cancel, BYTES_MAX);
 
 #[cfg(test)]
@@ -71,6 +82,11 @@ mod tests {
         };
         assert_eq!(hex(&info.encode()), "01010201010304");
         assert_eq!(NodeInfo::decode(&info.encode()).unwrap(), info);
+        let fitness = LeaderFitness {
+            is_healthy: true,
+            round_trips_us: [(NodeId(2), 9)].into(),
+        };
+        assert_eq!(hex(&fitness.encode()), "0101010209");
         let cancel = Cancel {
             pid: 3,
             secret: vec![4],

@@ -601,6 +601,8 @@ pub(super) const MZ_INTERNAL: &str = "
     occurred_at timestamptz, node_id int8?, kind text, message text
 12276 r mz_node_round_trips since 2
     node_id int8, peer_id int8, round_trip_seconds float8?
+12431 r mz_slow_links since 4
+    node_id int8, peer_id int8, round_trip_seconds float8, remedy text
 12277 r mz_session_activity since 2
     pid int4, node_id int8, waiting_for text?
 12278 r mz_object_lag since 2

@@ -5,6 +5,7 @@ mod full_disk;
 mod older;
 mod readers;
 mod slow_disk;
+mod slow_links;
 
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
@@ -421,10 +422,15 @@ struct Sent {
     appends: AtomicU64,
     heartbeats: AtomicU64,
     snapshot_pieces: AtomicU64,
+    /// Entries in all appends.
+    entries: AtomicU64,
+    /// Appends that were sent while others were in flight.
+    pipelined: AtomicU64,
 }
 
-/// Notes what is sent.
+/// Notes what is sent, and passes it over the links.
 struct Noted {
+    links: Arc<slow_links::Links>,
     peers: Arc<dyn Peers>,
     sent: Arc<Sent>,
 }
@@ -439,13 +445,21 @@ impl Peers for Noted {
         body: Bytes,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Bytes, PeerError>> {
-        if kind == RpcKind::AppendEntries {
+        let mut has_entries = false;
+        if let RpcKind::AppendEntries | RpcKind::AppendNext = kind {
             let bytes = body.len() as u64;
             self.sent
                 .append_bytes_most
                 .fetch_max(bytes, Ordering::Relaxed);
             let request = crate::rpc::decode_append(&body).expect("a request of ours");
-            let brings = u64::from(!request.entries.is_empty());
+            has_entries = !request.entries.is_empty();
+            let brings = u64::from(has_entries);
+            self.sent
+                .entries
+                .fetch_add(request.entries.len() as u64, Ordering::Relaxed);
+            self.sent
+                .pipelined
+                .fetch_add(u64::from(kind == RpcKind::AppendNext), Ordering::Relaxed);
             self.sent.appends.fetch_add(brings, Ordering::Relaxed);
             self.sent
                 .heartbeats
@@ -454,13 +468,27 @@ impl Peers for Noted {
         if kind == RpcKind::Snapshot {
             self.sent.snapshot_pieces.fetch_add(1, Ordering::Relaxed);
         }
-        self.peers.call(to, member, group, kind, body, timeout)
+        let call = self.peers.call(to, member, group, kind, body, timeout);
+        self.links.carry(call, has_entries)
+    }
+
+    fn send(&self, to: u64, group: GroupId, kind: RpcKind, body: Bytes) {
+        self.peers.send(to, group, kind, body);
+    }
+
+    fn accept_pipelining(&self) -> bool {
+        self.links.accept_pipelining()
+    }
+
+    fn round_trip(&self, _to: u64) -> Duration {
+        self.links.round_trip()
     }
 }
 
 /// Three members in one process.
 struct Three {
     peers: LocalPeers,
+    links: Arc<slow_links::Links>,
     sent: Arc<Sent>,
     disks: Vec<SimDisk>,
     nodes: BTreeMap<u64, Node>,
@@ -472,6 +500,7 @@ impl Three {
         let disks = (0..3).map(SimDisk::new).collect();
         let mut three = Three {
             peers: LocalPeers::new(),
+            links: Arc::default(),
             sent: Arc::default(),
             disks,
             nodes: BTreeMap::new(),
@@ -499,6 +528,7 @@ impl Three {
         let disk = &self.disks[id as usize - 1];
         let peers = Arc::new(Noted {
             peers: self.peers.of(id),
+            links: self.links.clone(),
             sent: self.sent.clone(),
         });
         let node = start(disk, config, peers, &self.fatals).await.unwrap();

@@ -3,7 +3,7 @@
 //! openraft gets both from the type of its runtime, not from a value. So a simulation belongs to a
 //! thread, and all its groups run on that thread.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::convert::Infallible;
 use std::future::Future;
 use std::ops::{Add, AddAssign, Sub, SubAssign};
@@ -105,17 +105,6 @@ pub fn sleep(duration: Duration) -> Sleep {
 #[error("timed out")]
 pub struct Elapsed;
 
-thread_local! {
-    /// The timeout that the future inside the [`Timeout`] being polled has asked for.
-    static LONGER: Cell<Option<Duration>> = const { Cell::new(None) };
-}
-
-/// Gives the future that is being polled a longer timeout, from now on, than openraft's
-/// configuration has. To be called once.
-pub(crate) fn extend_timeout(duration: Duration) {
-    LONGER.set(Some(duration));
-}
-
 /// A future with a deadline.
 pub struct Timeout<T> {
     future: Pin<Box<T>>,
@@ -135,12 +124,7 @@ impl<T: Future> Future for Timeout<T> {
     type Output = Result<T::Output, Elapsed>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        LONGER.set(None);
-        let polled = self.future.as_mut().poll(context);
-        if let Some(longer) = LONGER.take() {
-            self.sleep = sleep(longer);
-        }
-        if let Poll::Ready(output) = polled {
+        if let Poll::Ready(output) = self.future.as_mut().poll(context) {
             return Poll::Ready(Ok(output));
         }
         self.sleep.as_mut().poll(context).map(|()| Err(Elapsed))

@@ -20,7 +20,7 @@ use super::record::{self, GroupState, LogEntry, LogPos, Record};
 use super::scan::RecordLocation;
 use super::segment::Segment;
 use super::tail::{LastBatch, Tail};
-use super::{Done, Pinned, Request, Shared, WalError};
+use super::{Done, Pinned, Request, Shared, WalError, WrittenBy};
 use crate::GroupId;
 
 /// A caller's thread does not write while syncs take longer than this.
@@ -164,6 +164,7 @@ pub(super) fn write_now(writer: &Mutex<Writer>, shared: &Shared) {
     let room = writer.segment.capacity().saturating_sub(writer.at);
     let queued = shared.queued_bytes();
     if writer.broken
+        || shared.config.written_by != WrittenBy::Threads
         || writer.sync_time > INLINE_SYNC_MAX
         || queued > INLINE_BYTES_MAX
         || room < queued + INLINE_ROOM_MIN
@@ -322,7 +323,10 @@ impl Writer {
         let written = if requests.is_empty() && copies.is_empty() {
             Ok(Vec::new())
         } else {
-            self.write(requests, copies, &mut dones)
+            self.shared.watchdog.begin_write(self.shared.clock.now());
+            let written = self.write(requests, copies, &mut dones);
+            self.shared.watchdog.end_write();
+            written
         };
         let placed = match written {
             Ok(placed) => placed,

@@ -7,6 +7,7 @@ use repr::{Datum, GlobalId};
 use session::Attempt;
 use session::monitoring::reports::Reports;
 use state::State;
+use std::time::Duration;
 use system_catalog::table::Table;
 
 pub(super) fn history(reports: &Reports, table: &mut Table) {
@@ -38,6 +39,24 @@ pub(super) fn round_trips(reports: &Reports, table: &mut Table) {
             ("peer_id", number(trip.peer.0)),
             ("round_trip_seconds", float(trip.seconds)),
         ]);
+    }
+}
+
+pub(super) fn slow_links(attempt: &Attempt<'_>, table: &mut Table) {
+    for (node, trip) in &attempt.reports().round_trips {
+        let time = trip
+            .seconds
+            .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+        if let Some(remedy) =
+            time.and_then(|time| attempt.adapter.neighbours.slow_link_remedy(time))
+        {
+            table.add(&[
+                ("node_id", number(node.0)),
+                ("peer_id", number(trip.peer.0)),
+                ("round_trip_seconds", float(trip.seconds)),
+                ("remedy", Datum::String(remedy)),
+            ]);
+        }
     }
 }
 

@@ -81,7 +81,7 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
             collect(adapter, MonitorCall::Expiry)
         ),
         when(
-            reads(&["mz_node_round_trips"]),
+            reads(&["mz_node_round_trips", "mz_slow_links"]),
             collect(adapter, MonitorCall::RoundTrips)
         ),
         when(

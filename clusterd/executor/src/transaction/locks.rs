@@ -195,10 +195,11 @@ pub async fn close_gates(
         object: LockObject::CommitGate { shard },
         mode: LockMode::Exclusive,
     };
+    let within = attempt.adapter.env.with_round_trips(GATE_WAIT_MAX);
     lock_within(
         attempt,
         Vec::from_iter(tables.into_iter().map(gate)).into(),
-        GATE_WAIT_MAX,
+        within,
     )
     .await
     .map(drop)

@@ -89,7 +89,7 @@ async fn own_commits(attempt: &Attempt<'_>) -> Result<()> {
     tokio::select! {
         biased;
         heard = env.wait_for_time(attempt.last_commit()) => heard,
-        () = host.clock.sleep(OWN_COMMITS_WITHIN) => Err(SqlError::new(
+        () = host.clock.sleep(env.with_round_trips(OWN_COMMITS_WITHIN)) => Err(SqlError::new(
             SqlState::CANNOT_CONNECT_NOW,
             "this node has not applied the session's last write yet",
         )

@@ -5,6 +5,7 @@ use crate::transaction::commit::CHUNK_BYTES;
 use crate::transaction::delete_positions::take_deletions;
 use crate::transaction::rejection;
 use crate::transaction::scratch::empty_txn;
+use node::env::chunks::ChunkSender;
 use repr::error::Result;
 use repr::{Diff, Feature, Row, ShardId, SqlError, SqlState};
 use session::Attempt;
@@ -18,35 +19,42 @@ use std::collections::{BTreeMap, VecDeque};
 /// transaction.
 pub(crate) async fn stage(attempt: &mut Attempt<'_>, txn: &mut Txn) -> Result<()> {
     txn.token = staging_token(attempt).await;
-    let mut chunks = into_chunks(std::mem::take(&mut txn.writes));
-    let mut is_full = false;
-    while let Some(chunk) = chunks.pop_front() {
-        if chunks.is_empty() {
-            txn.writes = chunk;
-            break;
+    // Deletions by position take little space in the log, so they are accepted when the disk is
+    // nearly full. That is of no use if new rows need chunks as well.
+    let mut may_use_places =
+        knows_places(attempt.adapter) && new_bytes(&txn.writes) <= 2 * CHUNK_BYTES;
+    'chunks: loop {
+        let mut chunks = into_chunks(std::mem::take(&mut txn.writes));
+        txn.writes = chunks.pop_back().unwrap_or_default();
+        let mut sender = ChunkSender::new(&attempt.adapter.env, txn.token, txn.staged, chunks);
+        if may_use_places {
+            sender.send_one_at_a_time();
         }
-        let command = Command::Stage {
-            token: txn.token,
-            number: txn.staged,
-            writes: chunk,
-        };
-        match (send_staged(attempt, txn, &command).await, command) {
-            (Ok(()), _) => {}
-            (Err(error), Command::Stage { writes, .. })
-                if error.kind().is_no_space() && !is_full && knows_places(attempt.adapter) =>
+        while let Some(outcome) = sender.stage_next().await {
+            if may_use_places
+                && outcome
+                    .as_ref()
+                    .is_err_and(|error| error.kind().is_no_space())
             {
-                // Deletions by position take little space in the log, so they are accepted when
-                // the disk is nearly full.
-                is_full = true;
-                txn.staged -= 1;
-                let left = writes.into_iter().chain(chunks.into_iter().flatten());
-                let left = stage_places(attempt, txn, left.collect()).await?;
-                chunks = into_chunks(left);
+                may_use_places = false;
+                let mut left = sender.into_unstaged();
+                left.append(&mut txn.writes);
+                txn.writes = stage_places(attempt, txn, left).await?;
+                continue 'chunks;
             }
-            (Err(error), _) => return Err(error),
+            txn.staged += 1;
+            check_staged(attempt, txn, outcome?)?;
         }
+        return Ok(());
     }
-    Ok(())
+}
+
+fn new_bytes(writes: &[Write]) -> usize {
+    let updates = writes.iter().flat_map(|write| &write.updates);
+    updates
+        .filter(|(_, diff)| *diff > 0)
+        .map(|(row, _)| row.byte_len())
+        .sum()
 }
 
 /// A token for a transaction that may take long. That of a session which ENV does not know
@@ -124,14 +132,12 @@ async fn stage_places(
 
 async fn send_staged(attempt: &Attempt<'_>, txn: &mut Txn, command: &Command) -> Result<()> {
     txn.staged += 1;
-    match attempt
-        .adapter
-        .env
-        .propose(command)
-        .await?
-        .into_iter()
-        .next()
-    {
+    let outcomes = attempt.adapter.env.propose(command).await?;
+    check_staged(attempt, txn, outcomes.into_iter().next())
+}
+
+fn check_staged(attempt: &Attempt<'_>, txn: &Txn, outcome: Option<Outcome>) -> Result<()> {
+    match outcome {
         None | Some(Outcome::Committed { .. }) => Ok(()),
         // This is only a warning. A transaction with checks may turn out to be in conflict with
         // the one that wrote the duplicate, so the commit decides which error it is.

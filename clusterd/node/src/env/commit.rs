@@ -7,7 +7,7 @@
 //! Clients that are answered together do not send their next transactions at the same moment. The
 //! first one would start an entry of its own, and all others would have to wait until that is
 //! committed. So a second entry may be sent while the first is in flight, once half of the recently
-//! active writers are waiting for it.
+//! active writers are waiting for it. On a slow network more entries overlap, see [`super::pacing`].
 //!
 //! A transaction that arrives when nothing is in flight or waiting bypasses the queue: its own task
 //! proposes the entry. A single writer has nothing to share an entry with, and each additional task
@@ -16,6 +16,7 @@
 mod proofs;
 
 use crate::env::locks::CommitLocks;
+use crate::env::pacing::BatchPacer;
 use crate::env::{Applied, Env, disk_full};
 use crate::outcome::unknown_outcome;
 use catalog::predicate::Predicate;
@@ -34,6 +35,7 @@ use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 /// Maximum size of an entry, unless a single request is larger.
@@ -348,6 +350,7 @@ struct Server {
     /// Estimated number of active writers: the transactions that were in flight or waiting when the
     /// last entry completed.
     writers: usize,
+    pacer: BatchPacer,
     traffic: Arc<Traffic>,
     metrics: Metrics,
 }
@@ -406,6 +409,7 @@ impl Server {
             gathered: VecDeque::new(),
             in_flight: 0,
             writers: 0,
+            pacer: BatchPacer::default(),
             traffic,
             metrics,
         }
@@ -421,7 +425,9 @@ impl Server {
         let mut arrived = Vec::new();
         let mut open = true;
         while open || !entries.is_empty() || !self.gathered.is_empty() {
-            while self.may_send(self.traffic.entries.load(Ordering::SeqCst)) {
+            let mut delay = self.delay();
+            while delay == Some(Duration::ZERO) {
+                self.pacer.note_sent(&self.env);
                 let entry = self.next_batch();
                 if !entry.txns.is_empty() {
                     self.in_flight += entry.txns.len();
@@ -429,6 +435,7 @@ impl Server {
                     let (env, metrics) = (Arc::clone(&self.env), self.metrics.clone());
                     entries.push(commit(env, metrics, entry));
                 }
+                delay = self.delay();
             }
             let room = BATCH_TXNS_MAX.saturating_sub(self.gathered.len());
             tokio::select! {
@@ -446,16 +453,21 @@ impl Server {
                     open = count > 0;
                     self.gathered.extend(arrived.drain(..));
                 }
+                () = host::after(&*self.env.host.clock, delay) => {}
             }
         }
     }
 
-    /// Whether another entry may be sent while this many are in flight.
-    fn may_send(&self, entries: usize) -> bool {
-        match entries {
-            0 => !self.gathered.is_empty(),
-            1 => self.waiting_txns() >= SECOND_TXNS_MIN.max(self.writers / 2),
-            _ => false,
+    /// How long until the next entry may be sent; `None` if time alone will not allow it.
+    fn delay(&self) -> Option<Duration> {
+        if self.gathered.is_empty() {
+            return None;
+        }
+        match self.traffic.entries.load(Ordering::SeqCst) {
+            1 if self.waiting_txns() >= SECOND_TXNS_MIN.max(self.writers / 2) => {
+                Some(Duration::ZERO)
+            }
+            entries => self.pacer.delay(&self.env, entries),
         }
     }
 

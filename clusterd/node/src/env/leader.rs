@@ -9,6 +9,7 @@ mod draw;
 
 use super::{Env, leader_full};
 use crate::outcome::unknown_outcome_after;
+use crate::raft_peers::raft_link;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -25,8 +26,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Time-out for a live leader's answer. A dead leader is detected by the transport, or by the
-/// election of another.
-const ANSWER_WITHIN: Duration = Duration::from_secs(60);
+/// election of another. A leader without a quorum says so, but one with a slow link or a slow disk
+/// may need minutes for the entries ahead of a proposal.
+const ANSWER_WITHIN: Duration = Duration::from_secs(600);
 /// Pause between attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(3);
 /// The reason given when this node is on the minority side of a partition.
@@ -171,10 +173,20 @@ impl Env {
         }
     }
 
-    /// The longest election time-out. `Election::leader_wait`, and so `Env::patience`, is a
-    /// multiple of it.
+    /// How long a request searches for a leader before it fails. It grows with the round trips.
+    pub(super) fn patience(&self) -> Duration {
+        2 * self.group.leader_wait()
+    }
+
+    /// A time-out for a request to the leader that suits a fast network, plus the time that this
+    /// network may need: round trips to the leader and to a majority, with lost packets.
+    pub fn with_round_trips(&self, timeout: Duration) -> Duration {
+        timeout + 8 * self.group.round_trip()
+    }
+
+    /// The longest election time-out.
     pub(super) fn election(&self) -> Duration {
-        self.patience / 8
+        self.patience() / 8
     }
 
     /// Resolves when a request has waited for an election time-out and then no majority of the
@@ -365,9 +377,9 @@ impl Env {
 
     fn deadline(&self) -> Instant {
         let patience = if self.is_lost() {
-            self.patience / 10
+            self.patience() / 10
         } else {
-            self.patience
+            self.patience()
         };
         self.host.clock.now() + patience
     }
@@ -398,7 +410,7 @@ impl Env {
             }
             // The quorum responds, so the work is only slow, because of a full disk queue or a
             // loaded machine.
-            deadline = self.host.clock.now() + self.patience;
+            deadline = self.host.clock.now() + self.patience();
         }
     }
 
@@ -434,14 +446,30 @@ impl Env {
         }
     }
 
-    /// Waits until this node has applied the entry; `None` if that takes longer than the patience
-    /// of a request.
+    /// Waits until this node has applied the entry; `None` if it makes no progress for the patience
+    /// of a request: it applies no entry, and receives no large one.
     pub async fn applied_in_time(&self, index: u64) -> Option<Result<()>> {
-        let patience = self.deadline().since(self.host.clock.now());
+        let clock = &*self.host.clock;
+        let stalled = async {
+            // Most waits end before the statistics of the links are worth reading.
+            clock.sleep(self.deadline().since(clock.now()) / 8).await;
+            let mut before = None;
+            loop {
+                let link = self
+                    .leader()
+                    .and_then(|node| raft_link(&*self.transport, node));
+                let received = link.map(|link| link.large_bytes_received);
+                let progress = (*self.group.applied().borrow(), received);
+                if before.replace(progress) == Some(progress) {
+                    return;
+                }
+                clock.sleep_until(self.deadline()).await;
+            }
+        };
         tokio::select! {
             biased;
             applied = self.wait_applied(index) => Some(applied),
-            () = self.host.clock.sleep(patience) => None,
+            () = stalled => None,
         }
     }
 
@@ -452,10 +480,10 @@ impl Env {
     }
 
     /// Pauses between attempts, at most until a leader other than `asked` is known. Returns false
-    /// if the deadline has passed.
+    /// if the deadline has passed, unless there is such a leader: the last attempt may have been slow.
     async fn pause_until(&self, deadline: Instant, asked: Option<NodeId>) -> bool {
         if self.host.clock.now() >= deadline {
-            return false;
+            return self.leader().is_some_and(|leader| Some(leader) != asked);
         }
         let mut status = self.group.status();
         let other = status.wait_for(|status| {

@@ -49,7 +49,8 @@ use std::time::Duration;
 use stream::LeaderLink;
 use tokio::sync::{Notify, oneshot};
 
-/// How often the manager ends expired locks, and a gateway replaces a broken stream.
+/// How often the manager ends expired locks, and a gateway replaces a broken stream. A round trip
+/// is added, because all that the manager limits in ticks takes a few of them.
 const TICK: Duration = Duration::from_millis(250);
 const REPORT_WITHIN: Duration = Duration::from_secs(2);
 
@@ -371,8 +372,9 @@ async fn tick(env: Weak<Env>) {
         }
         keep_link(&env);
         let clock = Arc::clone(&env.host.clock);
+        let pause = TICK + env.group.round_trip();
         drop(env);
-        clock.sleep(TICK).await;
+        clock.sleep(pause).await;
     }
 }
 

@@ -58,7 +58,7 @@ impl Outage {
                         break;
                     }
                     let now = clock.now();
-                    if now >= *deadline.get_or_insert(now + self.env.patience) {
+                    if now >= *deadline.get_or_insert(now + self.env.patience()) {
                         return Err(error);
                     }
                 }
@@ -76,9 +76,9 @@ impl Outage {
 
     /// Decides when outages begin and end. Never returns.
     pub async fn watch(&self) {
-        let silence = 2 * self.env.election();
         loop {
             self.suspected.notified().await;
+            let silence = 2 * self.env.election();
             if self.env.hears_majority(silence).await {
                 continue;
             }

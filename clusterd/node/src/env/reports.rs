@@ -55,7 +55,8 @@ impl Env {
     ) -> Option<Bytes> {
         let silent = async {
             loop {
-                self.host.clock.sleep(SILENT_WITHIN).await;
+                let round_trip = self.transport.round_trip(node);
+                self.host.clock.sleep(SILENT_WITHIN + round_trip).await;
                 if self.is_silent(node) {
                     break;
                 }

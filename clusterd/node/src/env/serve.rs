@@ -65,6 +65,10 @@ impl Env {
                 answer_batch(committer, batch.txns, body.len()).await
             }
             (command, _) if self.check_command(&command).is_err() => ProposeAnswer::DiskFull,
+            (Command::Stage { token, number, .. }, _) => {
+                let answer = self.answer_command(body);
+                self.chunk_order.in_turn(self, token, number, answer).await
+            }
             (_, _) => self.answer_command(body).await,
         })
     }

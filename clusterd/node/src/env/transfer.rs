@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use futures::stream::{self, BoxStream, StreamExt};
 use host::BoxFuture;
 use mesh::{Message, Refusal, Request};
 use parts::{Checksum, Extent, Part, PartId, Result};
@@ -21,8 +22,11 @@ use super::Env;
 
 /// For a node that still answers health checks.
 const READ_WITHIN: Duration = Duration::from_secs(10);
-const STORE_WITHIN: Duration = Duration::from_secs(300);
+/// The node reads the part piece by piece, and reports it if that makes no progress.
+const STORE_WITHIN: Duration = Duration::from_secs(3600);
 const RETRY_AFTER: Duration = Duration::from_millis(200);
+/// Pieces of one part that are requested at a time, so that a copy does not wait for round trips.
+const PIECES_MAX: usize = 4;
 
 pub(super) fn serve(env: &Arc<Env>) {
     env.files
@@ -155,20 +159,26 @@ pub(crate) async fn fetch(env: &Env, part: &Arc<Part>) -> Result<()> {
 async fn copy_from(env: &Env, node: NodeId, part: &Arc<Part>) -> Result<()> {
     let (files, wanted) = (Arc::clone(&env.files), Arc::clone(part));
     let mut copy = blocking(env, move || IncomingCopy::new(&files, &wanted)).await?;
-    for extent in storage::pieces(part) {
-        let bytes = call(
-            env,
-            node,
-            Lane::Bulk,
-            &PartCall::Read {
-                id: part.id,
-                extent,
-            },
-        )
-        .await?;
+    let mut pieces = read_pieces(env, node, part);
+    while let Some(bytes) = pieces.next().await.transpose()? {
         copy = blocking(env, move || copy.append(&bytes).map(|()| copy)).await?;
     }
     blocking(env, move || copy.finish()).await
+}
+
+/// The pieces of a node's copy of a part, in order.
+fn read_pieces<'a>(env: &'a Env, node: NodeId, part: &Part) -> BoxStream<'a, Result<Bytes>> {
+    let id = part.id;
+    let read = move |extent| async move {
+        let read = PartCall::Read { id, extent };
+        if node == env.node() {
+            answer(env, read).await.map(Bytes::from)
+        } else {
+            call(env, node, Lane::Bulk, &read).await
+        }
+    };
+    let extents = Vec::from_iter(storage::pieces(part));
+    stream::iter(extents).map(read).buffered(PIECES_MAX).boxed()
 }
 
 /// The whole file of a part, from the first node that has it intact.
@@ -194,16 +204,8 @@ pub fn read_intact<'a>(env: &'a Env, part: &'a Arc<Part>) -> BoxFuture<'a, Resul
 
 async fn read_copy(env: &Env, node: NodeId, part: &Part) -> Result<Vec<Bytes>> {
     let (mut pieces, mut checksum) = (vec![], Box::<Checksum>::default());
-    for extent in storage::pieces(part) {
-        let read = PartCall::Read {
-            id: part.id,
-            extent,
-        };
-        let piece = if node == env.node() {
-            answer(env, read).await?.into()
-        } else {
-            call(env, node, Lane::Bulk, &read).await?
-        };
+    let mut unread = read_pieces(env, node, part);
+    while let Some(piece) = unread.next().await.transpose()? {
         checksum.update(&piece);
         pieces.push(piece);
     }
@@ -229,7 +231,8 @@ pub fn replicate<'a>(
             let mut deadline = None;
             while let Err(error) = replicate_once(env, &part, nodes).await {
                 let now = env.host.clock.now();
-                if error.kind().is_no_space() || now > *deadline.get_or_insert(now + env.patience) {
+                if error.kind().is_no_space() || now > *deadline.get_or_insert(now + env.patience())
+                {
                     return Err(error);
                 }
                 env.host.clock.sleep(RETRY_AFTER).await;

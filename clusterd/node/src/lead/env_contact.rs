@@ -40,7 +40,7 @@ impl Shared {
         let answered = tokio::select! {
             biased;
             answer = self.env.read_index() => answer.is_ok(),
-            () = self.host.clock.sleep(within) => false,
+            () = self.host.clock.sleep(self.env.with_round_trips(within)) => false,
         };
         self.env_contact.store(answered, Ordering::Release);
         answered
@@ -49,7 +49,8 @@ impl Shared {
     /// Whether another node has contact to ENV's leader.
     async fn has_env_contact_at(&self, node: NodeId) -> bool {
         let message = Message::new(Lane::Control, Kind::SEES_ENV, Bytes::new());
-        let answer = self.transport.call(node, message, TELL_WITHIN).await;
+        let within = self.env.with_round_trips(TELL_WITHIN);
+        let answer = self.transport.call(node, message, within).await;
         answer.is_ok_and(|bytes| cluster::decode(CALL_BYTES_MAX, &bytes).unwrap_or(false))
     }
 }

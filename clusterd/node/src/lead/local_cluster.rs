@@ -630,7 +630,7 @@ impl LocalCluster {
         tokio::select! {
             biased;
             _ = led => {}
-            () = self.shared.host.clock.sleep(HAND_OVER_WITHIN) => {
+            () = self.shared.host.clock.sleep(self.shared.env.with_round_trips(HAND_OVER_WITHIN)) => {
                 tracing::warn!(cluster = %self, %successor, "leadership transfer timed out");
             }
         }

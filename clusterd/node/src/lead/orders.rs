@@ -112,14 +112,14 @@ pub(super) async fn run(site: &LocalCluster, epoch: Epoch) {
     let storage = site.shared.env.storage();
     let (_, mut catalog) = storage.listen_for(|changes| changes.catalog_changed);
     // A node loses its connectors after about the time in which a leader would lose its office.
-    let silence = site.shared.election.leader_wait() / 2;
-    let (clock, every) = (&site.shared.host.clock, silence / SILENT_TICKS as u32);
+    let silence = || site.shared.env.group().leader_wait() / 2;
+    let (clock, every) = (&site.shared.host.clock, || silence() / SILENT_TICKS as u32);
     let mut runners = Runners::new(epoch);
     let mut connectors = connectors_of(&storage.view(), site.cluster);
     let mut calls = FuturesUnordered::new();
     // The tick at which each node was last sent the current orders, and the nodes yet to answer.
     let (mut sent, mut awaited) = (BTreeMap::new(), BTreeSet::new());
-    let (mut ticks, mut tick) = (0, clock.sleep(every));
+    let (mut ticks, mut tick) = (0, clock.sleep(every()));
     loop {
         let is_idle =
             connectors.is_empty() && runners.orders().is_none_or(|o| o.runners.is_empty());
@@ -133,7 +133,7 @@ pub(super) async fn run(site: &LocalCluster, epoch: Epoch) {
             let pause = if has_replica { 1 } else { REPEAT_TICKS };
             if sent.get(&node).is_none_or(|at| at + pause <= ticks) && awaited.insert(node) {
                 sent.insert(node, ticks);
-                let answer = site.send_orders(node, runners.orders().cloned(), silence);
+                let answer = site.send_orders(node, runners.orders().cloned(), silence());
                 calls.push(async move { (node, answer.await) });
             }
         }
@@ -146,7 +146,7 @@ pub(super) async fn run(site: &LocalCluster, epoch: Epoch) {
                 }
             }
             () = &mut tick, if !is_idle => {
-                (ticks, tick) = (ticks + 1, clock.sleep(every));
+                (ticks, tick) = (ticks + 1, clock.sleep(every()));
                 runners.tick();
             }
             () = catalog.wait() => {
@@ -156,7 +156,7 @@ pub(super) async fn run(site: &LocalCluster, epoch: Epoch) {
                     // Nobody was asked meanwhile, so old answers say nothing.
                     runners.place([]);
                     sent.clear();
-                    tick = clock.sleep(every);
+                    tick = clock.sleep(every());
                 }
             }
         }

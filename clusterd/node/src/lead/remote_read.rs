@@ -22,7 +22,7 @@ use std::time::Duration;
 const CALL_WITHIN: Duration = Duration::from_secs(24 * 3600);
 /// Interval and time-out of pings to a node that has not answered yet.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
-/// Time-out for opening the stream of a large answer, and for silence on it.
+/// Time-out for opening the stream of a large answer.
 const FETCH_WITHIN: Duration = Duration::from_secs(5);
 /// Maximum number of cached MFPs. Prepared statements send the same one repeatedly.
 const CACHED_MFPS_MAX: usize = 1024;
@@ -149,7 +149,7 @@ pub(super) async fn call_until_silent<T: DeserializeOwned>(
     let answer = tokio::select! {
         biased;
         answer = call => answer,
-        () = until_silent(shared, node) => Err(CallError::Deadline { to: node }),
+        () = until_silent(shared, node, Lane::Peek) => Err(CallError::Deadline { to: node }),
     };
     let bytes = answer.map_err(|error| match error {
         CallError::TooLong { bytes, limit, .. } => RemoteAnswer::Failed(SqlError::new(
@@ -179,11 +179,11 @@ pub(super) async fn call_until_silent<T: DeserializeOwned>(
 
 /// Resolves when the node stops answering pings. The mesh detects lost connections, but a network
 /// may also drop only the request.
-async fn until_silent(shared: &Shared, node: NodeId) {
+async fn until_silent(shared: &Shared, node: NodeId, lane: Lane) {
     let (transport, clock) = (&*shared.transport, &*shared.host.clock);
     loop {
         clock.sleep(PROBE_EVERY).await;
-        let there = mesh::ping(transport, clock, node, Lane::Peek, PROBE_EVERY);
+        let there = mesh::ping(transport, clock, node, lane, PROBE_EVERY);
         if there.await.is_err() {
             return;
         }
@@ -213,9 +213,11 @@ async fn fetch_rows(shared: &Shared, node: NodeId, ticket: u64) -> Option<Rows> 
         .await
         .ok()?;
     let mut messages = MessageReceiver::new(stream.receiver);
-    let clock = &*shared.host.clock;
-    let rows = messages.next_unless_silent::<PeekRows>(clock, FETCH_WITHIN);
-    Some(rows.await?.ok()?.rows)
+    tokio::select! {
+        biased;
+        rows = messages.next::<PeekRows>() => Some(rows?.ok()?.rows),
+        () = until_silent(shared, node, Lane::Bulk) => None,
+    }
 }
 
 impl RemoteAnswer {

@@ -13,8 +13,9 @@ use host::{BoxFuture, Host, Instant};
 use mesh::{Message, Request, Transport};
 use parking_lot::Mutex;
 use protocol::{Kind, Lane, NodeInfo};
+use raft::Election;
 use repr::NodeId;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -28,8 +29,13 @@ const PING_ROUNDS: u64 = 2;
 const PINGS_MAX: usize = 31;
 /// Time for other nodes to confirm that they have the same state as this one.
 const SUPPORT_WITHIN: Duration = Duration::from_secs(2);
-/// An answer that takes longer is not used for measuring the clock.
+/// An answer that takes this much longer than the round trip is not used for measuring the clock.
 const ANSWER_WITHIN: Duration = Duration::from_millis(400);
+/// A node whose disk hangs for this long fails its health checks. The others then treat it like a
+/// dead one: they store parts elsewhere, and in the end move its replicas and its vote.
+const DISK_WAIT_MAX: Duration = Duration::from_secs(10);
+/// A link is reported when its round trip exceeds the limit of `--election` by this factor.
+const SLOW_LINK_FACTOR: f64 = 1.2;
 
 /// All other nodes of ENV's group.
 pub struct Neighbours {
@@ -76,8 +82,12 @@ impl Neighbours {
         });
         let answering = Arc::clone(&neighbours);
         let answer = move |_: Request| -> BoxFuture<'static, Result<Bytes, mesh::Refusal>> {
-            let info = answering.own_info();
-            Box::pin(async move { Ok(Bytes::from(info.encode())) })
+            let answer = if answering.env.group().disk_wait() > DISK_WAIT_MAX {
+                Err(mesh::Refusal::Busy)
+            } else {
+                Ok(Bytes::from(answering.own_info().encode()))
+            };
+            Box::pin(std::future::ready(answer))
         };
         transport.serve_calls(Lane::Control, Kind::NODE_INFO, Arc::new(answer));
         neighbours
@@ -121,6 +131,7 @@ impl Neighbours {
 
     /// Sends requests for ever.
     pub async fn run(self: Arc<Self>) {
+        let mut slow = BTreeSet::new();
         for round in 0_u64.. {
             let members = self.env.group().status().borrow().members.clone();
             let own = self.env.node();
@@ -137,11 +148,45 @@ impl Neighbours {
             self.pings.lock().retain(|(id, _), _| others.contains(id));
             let asks = others.iter().map(|node| self.ask(*node));
             futures::future::join_all(asks).await;
+            self.log_slow_links(&others, &mut slow);
             if round.is_multiple_of(PING_ROUNDS) {
                 let lanes = |node: NodeId| Lane::PERMANENT.map(|lane| self.ping(node, lane));
                 futures::future::join_all(others.into_iter().flat_map(lanes)).await;
             }
             self.host.clock.sleep(ASK_EVERY).await;
+        }
+    }
+
+    /// The remedy for a link with this round trip, if it is too slow for this node's `--election`.
+    pub fn slow_link_remedy(&self, round_trip: Duration) -> Option<&'static str> {
+        let suits =
+            |election: Election| round_trip <= election.round_trip_max().mul_f64(SLOW_LINK_FACTOR);
+        if suits(self.env.group().election()) {
+            None
+        } else if suits(Election::Wan) {
+            Some("start all nodes with --election wan")
+        } else {
+            Some(
+                "repair the link or move the node: even --election wan is meant for at most 600 ms",
+            )
+        }
+    }
+
+    /// `slow`: the nodes whose links have been logged as too slow.
+    fn log_slow_links(&self, others: &[NodeId], slow: &mut BTreeSet<NodeId>) {
+        let from = self.env.node();
+        for to in others {
+            let round_trip = self.round_trip(*to, Lane::Control).unwrap_or_default();
+            let round_trip_ms = round_trip.as_millis();
+            match self.slow_link_remedy(round_trip) {
+                Some(remedy) if slow.insert(*to) => {
+                    tracing::warn!(%from, %to, round_trip_ms, remedy, "a link between nodes is too slow")
+                }
+                None if slow.remove(to) => {
+                    tracing::info!(%from, %to, round_trip_ms, "a link between nodes is fast enough again")
+                }
+                Some(_) | None => {}
+            }
         }
     }
 
@@ -156,7 +201,11 @@ impl Neighbours {
             let boot_us = clock.boot_us();
             // The machine may have been suspended in between.
             let on_the_way = boot_us.saturating_sub(sent_us);
-            if on_the_way <= ANSWER_WITHIN.as_micros() as u64 {
+            let network = self
+                .transport
+                .round_trip(node)
+                .min(Election::Wan.round_trip_max());
+            if on_the_way <= (ANSWER_WITHIN + network).as_micros() as u64 {
                 let wall_us = info.wall_us.saturating_add(on_the_way / 2);
                 let reading = Reading { wall_us, boot_us };
                 self.env.clocks().observe(node, reading);

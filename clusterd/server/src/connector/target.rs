@@ -16,6 +16,7 @@ use connect::{Claim, Failure, State as Stage, Status, TableChanges, TableId, Tar
 use connector_config::runner::RunnerId;
 use executor::transaction::stage::into_chunks;
 use host::BoxFuture;
+use node::env::chunks::ChunkSender;
 use node::outcome::unknown_outcome;
 use repr::error::ErrorKind;
 use repr::{Diff, GlobalId, PgTimestamp, Row, ShardId, SqlError, SqlState, Timestamp};
@@ -416,14 +417,9 @@ async fn propose_chunks(
     first: u32,
     chunks: VecDeque<Vec<Write>>,
 ) -> Result<(), NotStaged> {
-    for (writes, number) in chunks.into_iter().zip(first..) {
-        let command = Command::Stage {
-            token,
-            number,
-            writes,
-        };
-        let outcomes = adapter.env.propose(&command).await;
-        match outcomes.map_err(NotStaged::Error)?.into_iter().next() {
+    let mut sender = ChunkSender::new(&adapter.env, token, first, chunks);
+    while let Some(outcome) = sender.stage_next().await {
+        match outcome.map_err(NotStaged::Error)? {
             // A later chunk may delete the other row: the commit decides.
             None | Some(Outcome::UniqueViolation { .. }) => {}
             Some(outcome) => return Err(NotStaged::Refused(outcome)),

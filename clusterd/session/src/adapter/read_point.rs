@@ -4,18 +4,21 @@
 //! A round takes all waiting statements, requests a ReadIndex from ENV's leader, waits until the
 //! local state has applied it, and gives all of them the same state. Nothing is cached, and a round
 //! in progress admits no more statements: its index may be older than a commit that they have to
-//! see.
+//! see. On a slow network rounds overlap, see [`node::env::pacing`].
 
 use crate::adapter::Adapter;
+use futures::stream::{FuturesUnordered, StreamExt};
 use host::metrics::{BusyMeter, COUNT_BUCKETS, Histogram, SECONDS_BUCKETS, histogram};
 use host::{BoxFuture, Instant};
 use node::env::Env;
 use node::env::outage::Outage;
+use node::env::pacing::BatchPacer;
 use parking_lot::Mutex;
 use repr::error::Result;
 use repr::{SqlError, SqlState, Timestamp};
 use state::State;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
 /// Maximum number of statements that wait for one round. Further ones are rejected (53300), so that
@@ -127,33 +130,47 @@ impl ReadPoints {
     }
 
     async fn serve(&self) {
-        let mut kept = StaleReadPoint::default();
+        let kept = StaleReadPoint::default();
+        let (mut rounds, mut pacer) = (FuturesUnordered::new(), BatchPacer::default());
         loop {
-            self.arrived.notified().await;
-            // The scheduler runs this task before sessions that are ready, too. Yield to them, so
-            // that they join this round: it costs the same for one statement as for many.
-            tokio::task::yield_now().await;
-            let members = std::mem::take(&mut *self.waiting.lock());
-            if members.is_empty() {
-                continue;
-            }
-            self.batch_size.observe(members.len() as f64);
-            let timer = self.round_seconds.start_timer();
-            let answer = self.ask(&mut kept).await;
-            timer.observe_duration();
-            let mut members = members;
-            if fault_injection::is("h2") {
-                members.append(&mut *self.waiting.lock());
-            }
-            for member in members {
-                // The statement may have been cancelled, or its client disconnected.
-                let _ = member.send(answer.clone());
+            let delay = pacer.delay(&self.env, rounds.len());
+            let may_begin = delay == Some(Duration::ZERO);
+            tokio::select! {
+                biased;
+                Some(()) = rounds.next() => {}
+                () = self.arrived.notified(), if may_begin => {
+                    pacer.note_sent(&self.env);
+                    rounds.push(self.round(&kept));
+                }
+                () = host::after(&*self.env.host().clock, delay), if !may_begin => {}
             }
         }
     }
-    async fn ask(&self, kept: &mut StaleReadPoint) -> Result<ReadPoint> {
+
+    async fn round(&self, kept: &StaleReadPoint) {
+        // The scheduler runs this task before sessions that are ready, too. Yield to them, so that
+        // they join this round: it costs the same for one statement as for many.
+        tokio::task::yield_now().await;
+        let mut members = std::mem::take(&mut *self.waiting.lock());
+        if members.is_empty() {
+            return;
+        }
+        self.batch_size.observe(members.len() as f64);
+        let timer = self.round_seconds.start_timer();
+        let answer = self.ask(kept).await;
+        timer.observe_duration();
+        if fault_injection::is("h2") {
+            members.append(&mut *self.waiting.lock());
+        }
+        for member in members {
+            // The statement may have been cancelled, or its client disconnected.
+            let _ = member.send(answer.clone());
+        }
+    }
+
+    async fn ask(&self, kept: &StaleReadPoint) -> Result<ReadPoint> {
         if fault_injection::is("h4")
-            && let Some((until_us, point)) = &kept.0
+            && let Some((until_us, point)) = &*kept.0.lock()
             && self.env.wall_us() < *until_us
         {
             return Ok(point.clone());
@@ -161,10 +178,12 @@ impl ReadPoints {
         let began = self.env.host().clock.now();
         let confirmed = self.env.read_index().await;
         confirmed.inspect_err(|_| self.outage.suspect())?;
-        *self.confirmed_at.lock() = Some(began);
+        let mut confirmed_at = self.confirmed_at.lock();
+        *confirmed_at = Some(began).max(*confirmed_at);
+        drop(confirmed_at);
         let point = ReadPoint::latest(&self.env, true);
         if fault_injection::is("h4") {
-            kept.0 = Some((self.env.wall_us() + 50_000, point.clone()));
+            *kept.0.lock() = Some((self.env.wall_us() + 50_000, point.clone()));
         }
         Ok(point)
     }
@@ -172,7 +191,7 @@ impl ReadPoints {
 
 /// Empty, except for the planted bug `h4`: the last answer, and until when it is reused.
 #[derive(Default)]
-struct StaleReadPoint(Option<(u64, ReadPoint)>);
+struct StaleReadPoint(Mutex<Option<(u64, ReadPoint)>>);
 
 pub fn latest_state(adapter: &Adapter) -> ReadPoint {
     ReadPoint::latest(&adapter.env, false)

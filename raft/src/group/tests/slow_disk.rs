@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Longer than it takes until followers miss their leader, and than openraft waits for votes.
+/// Longer than it takes until followers miss their leader, and than a candidate first waits for votes.
 const SYNC_TIME: Duration = Duration::from_millis(800);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

@@ -217,7 +217,7 @@ impl LockManager {
         !self.durable.is_empty() && self.table.has_waiters()
     }
 
-    /// Called four times a second.
+    /// Called four times a second on a fast network.
     pub fn tick(&mut self) {
         self.ticks = self.ticks.saturating_add(1);
         if self.ticks == RESTORE_TICKS_MAX {

@@ -1,0 +1,221 @@
+//! Moves leaderships to voters that are better placed. (A leader whose disk hangs hands over by
+//! itself, in crate `raft`.)
+//!
+//! A voter is better than the leader if it has `--prefer-leader` and the leader has not, which counts
+//! for ENV only. Among equally preferred nodes, it is better if it reaches a majority in less than
+//! half the time. It takes over when it has been better, and healthy, at every check for a minute.
+//! Two nodes are never better than each other, so a leadership does not move back and forth.
+
+use crate::env::Env;
+use crate::lead::Clusters;
+use bytes::Bytes;
+use futures::future::join_all;
+use host::{BoxFuture, Instant};
+use mesh::{Message, Refusal, Request};
+use protocol::{Kind, Lane, LeaderFitness};
+use raft::GroupStatus;
+use repr::{ClusterId, Feature, NodeId};
+use state::NodeStatus;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+const BETTER_FOR: Duration = Duration::from_secs(60);
+/// A smaller gain may be no more than the load on the leader, which would move with the leadership.
+const GAIN_US_MIN: u64 = 10_000;
+/// A node whose disk takes longer for a write would soon have to hand over again.
+const DISK_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// A group that this node leads: a CLUSTER's, or else ENV's.
+type LedGroup = (Option<ClusterId>, GroupStatus);
+
+/// How well a node would lead one group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct LeaderRank {
+    is_preferred: bool,
+    /// The round trip to a majority, in microseconds.
+    majority_us: u64,
+}
+
+impl LeaderRank {
+    /// `None` if the node does not reach a majority.
+    fn of(
+        env: &Env,
+        group: &LedGroup,
+        node: NodeId,
+        fitness: &LeaderFitness,
+    ) -> Option<LeaderRank> {
+        let voters = &group.1.voters;
+        let round_trip = |voter: &u64| fitness.round_trips_us.get(&NodeId(*voter)).copied();
+        let mut round_trips: Vec<u64> = voters.iter().filter_map(round_trip).collect();
+        round_trips.sort_unstable();
+        Some(LeaderRank {
+            majority_us: *round_trips.get(voters.len() / 2)?,
+            ..LeaderRank::at_best(env, group, node)
+        })
+    }
+
+    /// The node's rank if it had no distance from the others.
+    fn at_best(env: &Env, (cluster, _): &LedGroup, node: NodeId) -> LeaderRank {
+        LeaderRank {
+            is_preferred: cluster.is_none() && env.storage().view().members().prefers_leader(node),
+            majority_us: 0,
+        }
+    }
+
+    fn is_better_than(self, leader: LeaderRank) -> bool {
+        if self.is_preferred != leader.is_preferred {
+            return self.is_preferred;
+        }
+        leader.majority_us.saturating_sub(self.majority_us) > self.majority_us.max(GAIN_US_MIN)
+    }
+}
+
+/// Answers other leaders, and looks for successors in the groups that this node leads. Never returns.
+pub async fn run(env: Arc<Env>, clusters: Arc<Clusters>) {
+    serve(&env);
+    let clock = &env.host().clock;
+    let mut better_since: BTreeMap<(Option<ClusterId>, NodeId), Instant> = BTreeMap::new();
+    loop {
+        clock.sleep(CHECK_EVERY).await;
+        if !env
+            .storage()
+            .view()
+            .catalog()
+            .level
+            .has(Feature::LeaderHandover)
+        {
+            continue;
+        }
+        let better = better_voters(&env, &led_groups(&env, &clusters)).await;
+        better_since.retain(|voter, _| better.contains_key(voter));
+        let now = clock.now();
+        let mut due = Vec::from_iter(better);
+        due.retain(|(voter, _)| {
+            now.since(*better_since.entry(*voter).or_insert(now)) >= BETTER_FOR
+        });
+        due.sort_by_key(|((cluster, _), rank)| (*cluster, !rank.is_preferred, rank.majority_us));
+        due.dedup_by_key(|((cluster, _), _)| *cluster);
+        for ((cluster, successor), rank) in due {
+            better_since.retain(|(of, _), _| *of != cluster);
+            tracing::info!(
+                cluster = cluster.map(tracing::field::display),
+                %successor,
+                preferred = rank.is_preferred,
+                round_trip_to_majority_ms = rank.majority_us / 1000,
+                "transferring leadership to a node that is better placed"
+            );
+            match cluster {
+                None => env.hand_over_to(successor.0).await,
+                Some(cluster) => clusters.hand_over_to(cluster, successor).await,
+            }
+        }
+    }
+}
+
+fn led_groups(env: &Env, clusters: &Clusters) -> Vec<LedGroup> {
+    let of_clusters = clusters
+        .groups()
+        .into_iter()
+        .map(|of| (Some(of.cluster), of.status));
+    let all = std::iter::once((None, env.group().status().borrow().clone())).chain(of_clusters);
+    all.filter(|(_, status)| status.is_leader && !status.joint)
+        .collect()
+}
+
+/// The healthy voters that are better than this node, by group. Asks only those that could be.
+async fn better_voters(
+    env: &Env,
+    groups: &[LedGroup],
+) -> BTreeMap<(Option<ClusterId>, NodeId), LeaderRank> {
+    let own_fitness = fitness(env);
+    let mut candidates = vec![];
+    for group in groups {
+        let Some(own) = LeaderRank::of(env, group, env.node(), &own_fitness) else {
+            continue;
+        };
+        for node in group.1.voters.iter().copied().map(NodeId) {
+            let has_log = group.0.is_some() || env.group().is_level(node.0);
+            if node != env.node()
+                && has_log
+                && LeaderRank::at_best(env, group, node).is_better_than(own)
+            {
+                candidates.push((group, node, own));
+            }
+        }
+    }
+    let nodes: BTreeSet<NodeId> = candidates.iter().map(|(_, node, _)| *node).collect();
+    let answers = join_all(nodes.into_iter().map(|node| ask_if_healthy(env, node))).await;
+    let healthy: BTreeMap<NodeId, LeaderFitness> = answers.into_iter().flatten().collect();
+    let better = candidates.into_iter().filter_map(|(group, node, own)| {
+        let rank = LeaderRank::of(env, group, node, healthy.get(&node)?)?;
+        rank.is_better_than(own).then_some(((group.0, node), rank))
+    });
+    better.collect()
+}
+
+async fn ask_if_healthy(env: &Env, node: NodeId) -> Option<(NodeId, LeaderFitness)> {
+    let message = Message::new(Lane::Control, Kind::LEADER_FITNESS, Bytes::new());
+    let answer = env.request_report(node, message, CHECK_EVERY).await?;
+    let fitness = LeaderFitness::decode(&answer).ok()?;
+    fitness.is_healthy.then_some((node, fitness))
+}
+
+fn serve(env: &Arc<Env>) {
+    let own = Arc::clone(env);
+    let answer = move |_: Request| -> BoxFuture<'static, Result<Bytes, Refusal>> {
+        Box::pin(std::future::ready(Ok(fitness(&own).encode().into())))
+    };
+    env.transport()
+        .serve_calls(Lane::Control, Kind::LEADER_FITNESS, Arc::new(answer));
+}
+
+fn fitness(env: &Env) -> LeaderFitness {
+    let (state, group, own) = (env.storage().view(), env.group(), env.node());
+    let nodes = state.members().nodes();
+    let members = Vec::from_iter(group.status().borrow().members.keys().copied().map(NodeId));
+    let answering = members.into_iter().filter(|node| !env.is_silent(*node));
+    let round_trip = |node| (node, env.transport().round_trip(node).as_micros() as u64);
+    LeaderFitness {
+        is_healthy: nodes
+            .get(&own)
+            .is_some_and(|node| node.status == NodeStatus::Active)
+            && !state.full_nodes().contains_key(&own)
+            && !group.disk_low()
+            && group.disk_wait() < DISK_WAIT_MAX
+            && env.check_progress().is_ok(),
+        round_trips_us: answering.map(round_trip).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn preference_counts_first_and_then_only_a_large_gain() {
+        let rank = |is_preferred, ms: u64| LeaderRank {
+            is_preferred,
+            majority_us: 1000 * ms,
+        };
+        for (voter, leader, is_better) in [
+            (rank(false, 1), rank(false, 150), true),
+            (rank(false, 80), rank(false, 150), false),
+            (rank(false, 0), rank(false, 8), false),
+            (rank(true, 150), rank(false, 1), true),
+            (rank(true, 1), rank(true, 1), false),
+            (rank(true, 1), rank(true, 150), true),
+        ] {
+            assert_eq!(
+                voter.is_better_than(leader),
+                is_better,
+                "{voter:?} against {leader:?}"
+            );
+            assert!(
+                !leader.is_better_than(voter),
+                "{leader:?} against {voter:?}"
+            );
+        }
+    }
+}
