@@ -5,7 +5,7 @@ import { errorOf } from "../src/facts/health";
 import { isolated } from "../src/lib/values";
 import { neighbourhood } from "../src/pages/catalog/neighbourhood";
 import { MARK_MS, RecentChanges } from "../src/pages/live/recent-changes";
-import { objectProblems, storageProblems, zoneProblems } from "../src/pages/overview/diagnosis";
+import { linkProblems, objectProblems, storageProblems, zoneProblems } from "../src/pages/overview/diagnosis";
 import { transactionAfter } from "../src/pages/sql/transaction";
 import { Patience } from "../src/server/patience";
 
@@ -110,4 +110,10 @@ test("a critical zone is a problem unless it is the only one", () => {
     [...zoneProblems([critical, { zone, at_risk: "", warning: "look" }])].map(({ text }) => text);
   assert.deepEqual(beside(""), ["look"]);
   assert.deepEqual(beside("b"), ["the loss of zone a would cost the majority of ENV", "zone b: look"]);
+});
+
+test("a slow link is named with its remedy", () => {
+  const [problem] = linkProblems([{ node_id: 1, peer_id: 3, round_trip_seconds: 0.4, remedy: "move the node" }]);
+  assert.match(problem?.text ?? "", /between nodes 1 and 3 takes 400\sms/);
+  assert.equal(problem?.hint, "Move the node.");
 });

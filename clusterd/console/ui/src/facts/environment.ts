@@ -78,6 +78,17 @@ export const roundTrips = query({
   columns: { node_id: number, peer_id: number, round_trip_seconds: maybeNumber },
 });
 
+export type SlowLink = RowOf<typeof slowLinks>;
+export const slowLinks = query({
+  title: "Slow links",
+  everyMs: 10_000,
+  sql: `
+    SELECT DISTINCT ON (1, 2)
+      least(node_id, peer_id) AS node_id, greatest(node_id, peer_id) AS peer_id, round_trip_seconds, remedy
+    FROM mz_internal.mz_slow_links ORDER BY 1, 2, 3 DESC`,
+  columns: { node_id: number, peer_id: number, round_trip_seconds: number, remedy: text },
+});
+
 export type Sample = RowOf<typeof samples>;
 export const samples = query({
   title: "The last hour",

@@ -1,7 +1,7 @@
 // Turns facts into sentences about what is wrong.
 import { hasDataflow, type CatalogObject } from "../../facts/catalog";
 import type { Cause } from "../../facts/dataflows";
-import type { Cluster, Node, Process, Sample, Zone } from "../../facts/environment";
+import type { Cluster, Node, Process, Sample, SlowLink, Zone } from "../../facts/environment";
 import {
   buildProgress,
   errorOf,
@@ -13,7 +13,7 @@ import {
   type Trouble,
 } from "../../facts/health";
 import type { NodeStorage, UnderReplicated } from "../../facts/storage";
-import { bytes, duration, plural } from "../../lib/format";
+import { bytes, duration, plural, sentence } from "../../lib/format";
 import { displayName, type Name } from "../../lib/sql";
 
 const MEMORY_SHARE_MAX = 0.9;
@@ -51,6 +51,13 @@ export function* nodeProblems(nodes: Node[], samples: Sample[]): Generator<Probl
       yield { tone: "warning", text: `node ${id} has only ${bytes(free)} of disk left` };
   }
 }
+
+export const linkProblems = (links: SlowLink[]): Problem[] =>
+  links.map(({ node_id, peer_id, round_trip_seconds, remedy }) => ({
+    tone: "warning",
+    text: `a round trip between nodes ${node_id} and ${peer_id} takes ${duration(round_trip_seconds)}`,
+    hint: sentence(remedy),
+  }));
 
 export function* zoneProblems(zones: Pick<Zone, "zone" | "at_risk" | "warning">[]): Generator<Problem> {
   const known = zones.filter(({ zone }) => zone).length;

@@ -2,6 +2,7 @@ import { useState } from "preact/hooks";
 import { Callout, ErrorMessage } from "../../components/feedback";
 import * as catalog from "../../facts/catalog";
 import * as dataflows from "../../facts/dataflows";
+import { slowLinks } from "../../facts/environment";
 import * as health from "../../facts/health";
 import { count, plural, sentence } from "../../lib/format";
 import { href, objectHref } from "../../lib/route";
@@ -11,6 +12,7 @@ import { useWatch } from "../../server/watch";
 import { useOtherDatabases } from "./databases";
 import {
   clusterProblems,
+  linkProblems,
   nodeProblems,
   objectProblems,
   storageProblems,
@@ -75,6 +77,7 @@ function useProblems({ nodes, zones, clusters, processes, samples, storage }: En
   const connectors = useWatch(health.connectors);
   const underReplicated = useUnderReplicated(nodes.rows.every(({ reachable }) => reachable));
   const elsewhere = useOtherDatabases();
+  const links = useWatch(slowLinks);
   const builds = useWatch(health.builds);
   const lagging = useWatch(health.lagging);
   // A source that has finished has no lag either; its status says whether something is wrong.
@@ -97,6 +100,7 @@ function useProblems({ nodes, zones, clusters, processes, samples, storage }: En
     ...nodeProblems(nodes.rows, samples.rows),
     ...clusterProblems(clusters.rows, processes.rows),
     ...storageProblems(storage.rows, underReplicated.rows),
+    ...linkProblems(links.rows),
     ...zoneProblems(zones.rows),
     ...failedReads,
     ...(objects.loading ? [] : objectProblems(facts)),
@@ -104,6 +108,7 @@ function useProblems({ nodes, zones, clusters, processes, samples, storage }: En
   ];
   const needed = [
     nodes,
+    links,
     zones,
     clusters,
     processes,
