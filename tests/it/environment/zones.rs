@@ -6,9 +6,9 @@ use harness::Launch;
 use harness::mesh::Mesh;
 use tempfile::TempDir;
 
-use crate::support::command::{clusterd, failure};
+use crate::support::command::{clusterd, failure, join_token};
 use crate::support::node::{Node, all, binary, column, patient, run};
-use crate::support::part_checks::{assert_loaded, load, small_parts};
+use crate::support::part_checks::{assert_loaded, load};
 use crate::support::wait::{PATIENCE, said, soon, soon_at, until};
 
 const ZONES: &str = "select zone, survives_loss from mz_internal.mz_zones order by 1";
@@ -88,34 +88,44 @@ fn a_preferred_leader_gets_a_vote() {
 #[ignore = "slow"]
 fn pooled_replicas_move_apart_when_there_is_a_second_zone() {
     run(async {
-        let (mut mesh, _dir) = form_in(&["a", "a", "a"], |launch| {
-            patient(launch).args(&[
-                "--orchestrator=process",
-                "--replica-size=two:memory=1GB,processes=2",
-            ])
-        })
-        .await;
-        let sql = mesh.sql(0).await.unwrap();
+        let sizes = "--replica-size=one:memory=1GB;two:memory=1GB,processes=2";
+        let first = Node::start_with(|launch| {
+            in_zone(patient(launch), "a").args(&["--orchestrator=process", sizes])
+        });
+        let sql = first.sql_after("drop cluster quickstart").await;
+        let address = column(&sql, "select mesh_addr from mz_nodes").await;
         all(
             &sql,
-            &["create cluster c (size 'two', replication factor 2)"],
+            &["create cluster c (size 'one', replication factor 2)"],
         )
         .await;
         let replicas = "select string_agg(coalesce(zone, '?'), '') from mz_internal.mz_cluster_replica_processes
-            join mz_internal.mz_zones on node = any(node_ids) where cluster = 'c' group by replica_id order by 1";
-        soon(&sql, replicas, "?? ??").await;
+            join mz_internal.mz_zones on node = any(node_ids) group by replica_id order by 1";
+        soon(&sql, replicas, "? ?").await;
 
-        mesh.node_mut(2).terminate();
-        mesh.spawn_changed(2, |launch| in_zone(launch, "b"))
-            .unwrap();
-        soon(&sql, replicas, "aa bb").await;
+        let token = join_token(&first.server, &[]);
+        let _second = Node::start_with(|launch| {
+            in_zone(patient(launch), "b").args(&["--join", &address, "--join-token", &token])
+        });
+        soon(&sql, replicas, "a b").await;
         // One of two zones has the majority.
         soon(&sql, ZONES, "a|f b|t").await;
         until("the metrics show it", async || {
-            ["clusterd_zones", "clusterd_critical_zones"].map(|name| mesh.metric(0, name))
-                == [Some(2.0), Some(1.0)]
+            let metrics = first.server.metrics().unwrap();
+            [
+                metrics["clusterd_zones"],
+                metrics["clusterd_critical_zones"],
+            ] == [2.0, 1.0]
         })
         .await;
+
+        all(
+            &sql,
+            &["alter cluster c set (size 'two', replication factor 1)"],
+        )
+        .await;
+        let together = sql.wait_for(replicas, PATIENCE, |zones| ["aa", "bb"].contains(&zones));
+        together.await.unwrap();
     });
 }
 
@@ -126,7 +136,12 @@ fn nine_nodes_lose_a_zone_under_load() {
     run(async {
         let zones = ["a", "a", "a", "b", "b", "b", "c", "c", "c"];
         let (mut mesh, _dir) = form_in(&zones, |launch| {
-            small_parts(launch).arg("--everywhere-bytes=0")
+            // Nine processes share the processors, so they get the longest time-outs.
+            launch.args(&[
+                "--election=wan",
+                "--tail-bytes=64kB",
+                "--everywhere-bytes=0",
+            ])
         })
         .await;
         let leader = mesh
