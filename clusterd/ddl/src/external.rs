@@ -4,14 +4,16 @@
 use crate::ingest::try_connection;
 use catalog::Catalog;
 use catalog::external::{External, ExternalKind};
+use catalog::logins::{JwtKeys, LoginRule};
 use executor::prepare::compile::evaluate_constant;
 use executor::transaction::snapshot::known_point;
 use planner::statement::{ExternalPlan, SecretValue};
 use repr::error::Result;
-use repr::{Datum, SqlError, SqlState};
+use repr::{Datum, GlobalId, SqlError, SqlState};
 use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
+use session::login::jwt::check_key_secret;
 use session::secrecy;
 use session::statement::values::with_values;
 use state::command::CatalogOp;
@@ -33,6 +35,14 @@ pub(super) async fn put_external(
     if let Some(value) = &plan.value {
         let value = secret_value(attempt, value, catalog);
         let value = value.map_err(secrecy::without_quoted)?;
+        if catalog
+            .logins
+            .rules
+            .values()
+            .any(|rule| key_secret(rule) == Some(external.id))
+        {
+            check_key_secret(&external.name, &value)?;
+        }
         has_key(attempt.adapter).await?;
         let keys = attempt.adapter.keys.get().ok_or_else(no_key)?;
         let state = attempt.adapter.env.storage().view();
@@ -44,6 +54,24 @@ pub(super) async fn put_external(
         try_connection(attempt, point, &external).await?;
     }
     Ok(CatalogOp::PutExternal(Arc::new(external)))
+}
+
+/// Checks the KEY SECRET of a new rule. A secret that cannot be read, as after a restore without
+/// secrets, is checked when it gets its value.
+pub(super) fn check_rule_key(adapter: &Adapter, catalog: &Catalog, rule: &LoginRule) -> Result<()> {
+    let Some(secret) = key_secret(rule).and_then(|id| catalog.externals.get(id)) else {
+        return Ok(());
+    };
+    let sealed = adapter.keys.get().zip(secret.as_secret());
+    let value = sealed.and_then(|(keys, sealed)| keys.open(&secret.purpose(), sealed).ok());
+    value.map_or(Ok(()), |value| check_key_secret(&secret.name, &value))
+}
+
+fn key_secret(rule: &LoginRule) -> Option<GlobalId> {
+    match rule.jwt()?.keys {
+        JwtKeys::Secret(id) => Some(id),
+        JwtKeys::Discovered | JwtKeys::Jwks(_) => None,
+    }
 }
 
 fn secret_value(

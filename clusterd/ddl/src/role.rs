@@ -1,6 +1,7 @@
 //! CREATE and ALTER ROLE, GRANT and REVOKE, authentication rules and access tokens.
 
 use super::{check_level, drop_ops};
+use crate::external::check_rule_key;
 use catalog::access::RoleDetails;
 use catalog::external::External;
 use catalog::functions::UserFunction;
@@ -68,6 +69,9 @@ pub(super) fn role_ops(
         let mut values = catalog.settings.get(of).cloned().unwrap_or_default();
         change_setting(attempt.context, &mut values, change)?;
         ops.push(CatalogOp::SetSettings { of: *of, values });
+    }
+    if let Some(LoginChange::Rule(_, Some(rule))) = &plan.login {
+        check_rule_key(attempt.adapter, catalog, rule)?;
     }
     match &plan.login {
         Some(LoginChange::Rule(number, rule)) => ops.push(CatalogOp::SetLoginRule {

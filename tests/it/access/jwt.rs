@@ -206,6 +206,31 @@ fn public_keys_verify_only_their_own_algorithm() {
     });
 }
 
+#[test]
+fn a_public_value_is_refused_as_a_key() {
+    run(async {
+        let (node, sql) = start().await;
+        let pem = include_str!("../../data/certificates/root.crt");
+        let x5c: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
+        for value in [
+            format!("'{pem}'"),
+            format!("'{x5c}'"),
+            format!("decode('{x5c}', 'base64')"),
+            "'https://127.0.0.1:1/realms/app/certs'".to_owned(),
+        ] {
+            let altered = format!("alter secret signing_key as {value}");
+            assert_eq!(sql.state(&altered).await, "22023", "{value}");
+            // Connections need such secrets.
+            all(&sql, &["begin", &format!("create secret other as {value}")]).await;
+            let rule = "create authentication rule 101 for role app_user
+                method jwt (issuer 'other', audience 'app', key secret other)";
+            assert_eq!(sql.state(rule).await, "22023", "{value}");
+            all(&sql, &["rollback"]).await;
+        }
+        assert_answer(&node, &token(7), "app_user 7").await;
+    });
+}
+
 fn key(id: u8) -> Ed25519KeyPair {
     Ed25519KeyPair::from_seed_unchecked(&[id; 32]).expect("a key")
 }

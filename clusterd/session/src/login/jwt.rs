@@ -7,6 +7,7 @@
 
 mod issuers;
 mod keys;
+mod public_values;
 mod token;
 
 use super::policy::AuthRequirement;
@@ -23,6 +24,7 @@ use std::time::Duration;
 use token::{Defect, Token};
 
 pub use issuers::Issuers;
+pub use keys::check_key_secret;
 pub(super) use token::TOKEN_BYTES_MAX;
 
 /// The facts that a verified token proves.

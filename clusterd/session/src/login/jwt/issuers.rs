@@ -71,9 +71,7 @@ impl Issuers {
                     SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
                     "the secret of the authentication rule is no usable key",
                 )
-                .with_hint(
-                    "It must be a public key as PEM or JWK, or at least 32 bytes for HS256.",
-                ));
+                .with_hint(keys::KEY_SECRET_HINT));
             }
             return Ok(keys.into());
         }

@@ -1,8 +1,10 @@
 //! The keys that verify tokens. A key has one algorithm, so a token cannot choose a weaker one.
 
+use super::public_values::looks_public;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use connect::tls::der::{self, Der};
+use repr::{SqlError, SqlState};
 use ring::hmac;
 use ring::signature::{
     ECDSA_P256_SHA256_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents,
@@ -14,6 +16,9 @@ use serde_json::Value;
 const SECRET_BYTES_MIN: usize = 32;
 /// A token without a key id is tried with each key.
 const KEYS_MAX: usize = 32;
+
+pub(super) const KEY_SECRET_HINT: &str = "Use a public key as PEM (BEGIN PUBLIC KEY) or JWK, or at least 32 random bytes for HS256. \
+    \"openssl x509 -pubkey -noout\" prints the key of a certificate. A URL belongs in the option JWKS.";
 
 pub(super) struct Key {
     id: Option<String>,
@@ -92,10 +97,26 @@ pub(super) fn of_secret(value: &[u8]) -> Vec<Key> {
         .ok()
         .and_then(|der| of_key_info(&der))
         .or_else(|| of_key_info(value));
-    let is_secret = !text.contains("-----") && value.len() >= SECRET_BYTES_MIN;
+    let is_secret = || value.len() >= SECRET_BYTES_MIN && !looks_public(value);
     let material = public
-        .or_else(|| is_secret.then(|| Material::Hmac(hmac::Key::new(hmac::HMAC_SHA256, value))));
+        .or_else(|| is_secret().then(|| Material::Hmac(hmac::Key::new(hmac::HMAC_SHA256, value))));
     Vec::from_iter(material.map(|material| Key { id: None, material }))
+}
+
+/// Checks the value of a secret that is to be the KEY SECRET of a rule.
+///
+/// # Errors
+/// 22023 if the value looks public, but has no key that can verify tokens.
+pub fn check_key_secret(name: &str, value: &[u8]) -> Result<(), SqlError> {
+    if !looks_public(value) || !of_secret(value).is_empty() {
+        return Ok(());
+    }
+    let message = format!("secret \"{name}\" is no usable key for an authentication rule");
+    Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+        .with_detail(
+            "Its value looks like a certificate, a URL, or a key in an unsupported format.",
+        )
+        .with_hint(KEY_SECRET_HINT))
 }
 
 fn of_jwk(key: &Value) -> Option<Material> {
