@@ -1,8 +1,9 @@
-//! DO blocks, as migrations use them to create an object unless it exists. PostgreSQL 15 gives the
-//! same answers.
+//! DO blocks, as migrations use them to create an object unless it exists. Conflicts apart,
+//! PostgreSQL 15 gives the same answers.
 
 use crate::concurrency::savepoints::play;
-use crate::support::node::{Node, run};
+use crate::concurrency::write_locks::{OK, TABLE, after_wait, must};
+use crate::support::node::{Node, column, run};
 
 #[test]
 fn blocks_run_as_one_statement() {
@@ -24,6 +25,7 @@ fn blocks_run_as_one_statement() {
              do 'begin execute format(''create table %I (a int)'', ''Odd name''); perform 1 from t; perform case when true then 1 end; end' language plpgsql
              select count(*) from \"Odd name\" -- 0
              do $$ begin raise exception 'no % of %%', 5; end $$ -- P0001
+             do $$ begin begin raise serialization_failure; exception when others then raise; end; exception when others then null; end $$
              do $$ begin raise notice 'n'; exception when others then null; end $$
              do $$ begin raise exception 'x'; exception when raise_exception then null; end $$",
         )
@@ -140,5 +142,70 @@ fn more_iterations_of_a_loop_need_no_more_plans() {
             plans.push(planned() - before);
         }
         assert!(0.0 < plans[1] && plans[1] <= plans[0], "{plans:?}");
+    });
+}
+
+/// Conflicts with a writer for which it waits, because it has read the row before.
+const INCREMENT: &str = "perform v from t where k = 1; update t set v = v + 1 where k = 1;";
+
+#[test]
+fn a_handler_does_not_swallow_a_conflict() {
+    run(async {
+        let node = Node::start();
+        let (holder, sql) = (node.sql_after(TABLE).await, node.sql().await);
+        let raised = "begin raise serialization_failure; exception when others then null; end;";
+        for (before, first, handler, state, value) in [
+            ("", "", "others then null", OK, "11"),
+            ("", "", "others then raise 'failed'", OK, "11"),
+            ("", "", "serialization_failure then null", OK, "11"),
+            // These blocks cannot run again.
+            ("", raised, "others then null", "40001", "10"),
+            (
+                "",
+                "perform pg_advisory_lock(1);",
+                "others then null",
+                "40001",
+                "10",
+            ),
+            ("begin", "", "others then null", "40001", "10"),
+            (
+                "begin",
+                "",
+                "serialization_failure then raise",
+                "40001",
+                "10",
+            ),
+            ("begin", "", "serialization_failure then null", OK, "10"),
+        ] {
+            let block = format!(
+                "do $$ begin {first} begin {INCREMENT} exception when {handler}; end;
+                 exception when others then null; end $$"
+            );
+            must(&holder, "update t set v = 0").await;
+            must(&holder, "begin; update t set v = 10 where k = 1").await;
+            must(&sql, before).await;
+            let ended = after_wait(&sql, &block, &holder, "commit").await;
+            must(&sql, "commit").await;
+            let found = column(&sql, "select v from t where k = 1").await;
+            assert_eq!((&*ended, &*found), (state, value), "{before}: {block}");
+        }
+    });
+}
+
+/// A block loses only to a commit, and there are fewer commits than it has attempts.
+#[test]
+fn all_increments_of_competing_blocks_take_effect() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql_after(TABLE).await;
+        let block = format!("do $$ begin {INCREMENT} exception when others then null; end $$");
+        let clients = (0..16).map(async |_| {
+            let sql = node.sql().await;
+            for _ in 0..5 {
+                must(&sql, &block).await;
+            }
+        });
+        futures::future::join_all(clients).await;
+        assert_eq!(column(&sql, "select v from t where k = 1").await, "80");
     });
 }

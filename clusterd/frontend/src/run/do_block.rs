@@ -3,6 +3,10 @@
 //! The statements run like those that clients send, in the transaction of the DO statement.
 //! Variables are their parameters (`variables`). A block with exception handlers is a savepoint:
 //! when one of them catches an error, what the block has done is undone first.
+//!
+//! A conflict that the server reports (40001) is no ordinary error. Code for PostgreSQL does not
+//! expect it where PostgreSQL would wait, so `WHEN OTHERS` would turn it into a lost write. Only a
+//! handler that names it catches it, and only if the DO cannot run again (`retry`).
 
 mod loops;
 mod plans;
@@ -22,6 +26,7 @@ use planner::{Plan, Variable};
 use plans::StatementCache;
 use repr::error::Result;
 use repr::{Datum, Row, SqlError, SqlState, SqlType};
+use retry::RetryPermit;
 use session::statement::output::{Output, RowSet};
 use session::statement::params::Params;
 use session::statement::prepared::{Prepared, Source};
@@ -29,7 +34,9 @@ use session::transaction::{TransactionBlock as Transaction, controls_transaction
 use session::{Session, limits};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use syntax::ast::{BlockStatement, Command, Destination, Handler, PlpgsqlBlock, Statement, Target};
+use syntax::ast::{
+    BlockStatement, Command, Condition, Destination, Handler, PlpgsqlBlock, Statement, Target,
+};
 use syntax::parse::Parsed;
 use variables::{Fields, Slot, Variables};
 
@@ -48,9 +55,34 @@ struct Frame {
     /// How many rows the last statement has returned or changed.
     row_count: i64,
     /// The errors whose handlers are running.
-    caught: Vec<SqlError>,
-    /// The code has raised an error itself, or done something that a rollback may not undo.
-    forbids_retry: bool,
+    caught: Vec<(SqlError, ErrorOrigin)>,
+    /// The origin of the error that is on its way to a handler.
+    origin: ErrorOrigin,
+    /// Only a single DO has one. It ends when the code raises an error itself, or does something
+    /// that a rollback may not undo.
+    retry: Option<RetryPermit>,
+}
+
+impl Frame {
+    /// Whether the DO would run again if it ended with a conflict now.
+    fn can_retry(&self, session: &Session) -> bool {
+        self.retry
+            .as_ref()
+            .is_some_and(|permit| permit.holds(session))
+    }
+
+    fn note_statement(&mut self, statement: &Statement) {
+        if !retry::is_repeatable(statement) {
+            self.retry = None;
+        }
+    }
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum ErrorOrigin {
+    #[default]
+    Server,
+    Raise,
 }
 
 /// The control flow after a statement.
@@ -132,14 +164,10 @@ async fn run_body(session: &mut Session, block: &PlpgsqlBlock, frame: &mut Frame
         }
         Err(error) => error,
     };
-    let catches = |handler: &&Handler| {
-        let mut conditions = handler.conditions.iter();
-        conditions.any(|condition| condition.catches(error.sqlstate))
-    };
-    let handler = handlers.iter().find(catches).filter(|_| !error.fatal);
-    let Some(handler) = handler else {
+    let Some(handler) = handler_for(&error, handlers, session, frame) else {
         return Err(error);
     };
+    let origin = std::mem::take(&mut frame.origin);
     if error.sqlstate == SqlState::QUERY_CANCELED {
         session.cancel().resume();
     }
@@ -154,11 +182,30 @@ async fn run_body(session: &mut Session, block: &PlpgsqlBlock, frame: &mut Frame
         .variables
         .push(Slot::text("sqlstate", error.sqlstate.as_str()));
     frame.variables.push(Slot::text("sqlerrm", &error.message));
-    frame.caught.push(error);
+    frame.caught.push((error, origin));
     let done = run_each(session, &handler.statements, frame).await;
     frame.caught.pop();
     frame.variables.truncate(inside);
     done
+}
+
+fn handler_for<'a>(
+    error: &SqlError,
+    handlers: &'a [Handler],
+    session: &Session,
+    frame: &Frame,
+) -> Option<&'a Handler> {
+    let is_conflict = retry::is_conflict(error) && frame.origin == ErrorOrigin::Server;
+    if error.fatal || is_conflict && frame.can_retry(session) {
+        return None;
+    }
+    let catches = |condition: &Condition| match condition {
+        Condition::Others if is_conflict => false,
+        Condition::Others | Condition::Sqlstate(_) => condition.catches(error.sqlstate),
+    };
+    handlers
+        .iter()
+        .find(|handler| handler.conditions.iter().any(catches))
 }
 
 async fn run_each(
@@ -239,21 +286,8 @@ fn run_one<'s>(
                 let count = Row::pack_slice(&[Datum::Int64(frame.row_count)]);
                 variables::assign(session, target, count, &SqlType::Int64, frame).await?;
             }
-            BlockStatement::Raise(raise) => {
-                let raised = raise::raise(session, raise, frame).await;
-                raised.inspect_err(|_| frame.forbids_retry = true)?;
-            }
-            BlockStatement::RaiseAgain => {
-                let caught = frame.caught.last().cloned();
-                return Err(caught.unwrap_or_else(|| {
-                    let message =
-                        "RAISE without parameters cannot be used outside an exception handler";
-                    SqlError::new(
-                        SqlState::STACKED_DIAGNOSTICS_ACCESSED_WITHOUT_ACTIVE_HANDLER,
-                        message,
-                    )
-                }));
-            }
+            BlockStatement::Raise(raise) => raise::raise(session, raise, frame).await?,
+            BlockStatement::RaiseAgain => return Err(raise::raise_again(frame)),
             BlockStatement::Block(block) => return run_block(session, block, frame).await,
         }
         Ok(Flow::Next)
@@ -266,7 +300,7 @@ async fn run_statement(
     parsed: &Parsed,
     frame: &mut Frame,
 ) -> Result<Output> {
-    frame.forbids_retry |= !retry::is_repeatable(&parsed.statement);
+    frame.note_statement(&parsed.statement);
     let (names, values) = frame.variables.as_parameters();
     run_statement_with(session, parsed, names, values, &mut frame.plans).await
 }
@@ -362,7 +396,7 @@ async fn run_command(
     let mut output = Output::Empty;
     let (statements, _memory) = parse_held(&session.attempt(), &text)?;
     for parsed in statements {
-        frame.forbids_retry |= !retry::is_repeatable(&parsed.statement);
+        frame.note_statement(&parsed.statement);
         // The next execution has another syntax tree, so the plan is not kept.
         let plans = &mut StatementCache::default();
         output =

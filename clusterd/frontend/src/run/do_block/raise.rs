@@ -1,6 +1,6 @@
 //! RAISE.
 
-use super::Frame;
+use super::{ErrorOrigin, Frame};
 use crate::run::do_block::text_value;
 use repr::error::Result;
 use repr::{Notice, SqlError, SqlState};
@@ -39,6 +39,7 @@ pub(super) async fn raise(session: &mut Session, raise: &Raise, frame: &mut Fram
     let message = message.unwrap_or_else(|| "unspecified error".to_owned());
     let severity = match raise.severity {
         Severity::Exception => {
+            (frame.origin, frame.retry) = (ErrorOrigin::Raise, None);
             let sqlstate = sqlstate.unwrap_or(SqlState::RAISE_EXCEPTION);
             return Err(SqlError::new(sqlstate, message)
                 .with_optional_detail(detail)
@@ -64,6 +65,18 @@ pub(super) async fn raise(session: &mut Session, raise: &Raise, frame: &mut Fram
         hint: None,
     });
     Ok(())
+}
+
+/// The error of RAISE without parameters.
+pub(super) fn raise_again(frame: &mut Frame) -> SqlError {
+    let Some((error, origin)) = frame.caught.last() else {
+        return SqlError::new(
+            SqlState::STACKED_DIAGNOSTICS_ACCESSED_WITHOUT_ACTIVE_HANDLER,
+            "RAISE without parameters cannot be used outside an exception handler",
+        );
+    };
+    frame.origin = *origin;
+    error.clone()
 }
 
 async fn raised_message(

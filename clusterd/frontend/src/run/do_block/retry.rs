@@ -3,23 +3,41 @@
 
 use super::{Frame, run_outermost};
 use crate::run::commit::finish_pipeline;
-use crate::run::retry::{self, RETRIES_MAX, Retry, Retryable};
+use crate::run::retry::{self, QUEUED_RETRIES_MAX, RETRIES_MAX, Retry, Retryable};
 use executor::transaction::block::{begin_pipeline, fail_transaction};
 use executor::transaction::durable_locks::settle_locks;
 use host::Instant;
-use repr::SqlState;
 use repr::error::Result;
+use repr::{SqlError, SqlState};
 use session::Session;
 use session::adapter::fair::QueueWaitOutcome;
+use session::locks::durable::SessionLock;
 use session::transaction::failure::Failure;
+use std::collections::BTreeMap;
+use std::time::Duration;
 use syntax::ast::{PlpgsqlBlock, Statement};
+
+/// Of the blocks that read a row and then wait for it, only one commits at a time, so a block may
+/// need an attempt for each of the others. Only attempts that take this long have the lower limit.
+const LONG_ATTEMPT: Duration = Duration::from_secs(1);
+
+/// Allows another attempt while the session's advisory locks, which outlast a rollback, are as they
+/// were at the start.
+pub(super) struct RetryPermit(BTreeMap<SessionLock, u64>);
+
+impl RetryPermit {
+    pub fn holds(&self, session: &Session) -> bool {
+        *session.durable_locks().session_locks() == self.0
+    }
+}
 
 struct SingleDo<'a> {
     block: &'a PlpgsqlBlock,
     deadline: Option<Instant>,
     retries: u32,
-    /// Whether a rollback has undone all that the last attempt did.
-    is_undone: bool,
+    long_attempts: u32,
+    /// Whether the last attempt has kept its [`RetryPermit`].
+    can_retry: bool,
 }
 
 /// Runs the block in a transaction of its own, and commits that.
@@ -34,7 +52,8 @@ pub(super) async fn run_alone(
             block,
             deadline,
             retries: 0,
-            is_undone: false,
+            long_attempts: 0,
+            can_retry: false,
         },
     )
     .await
@@ -49,12 +68,18 @@ impl Retryable for SingleDo<'_> {
         _: Option<QueueWaitOutcome>,
     ) -> Result<(), Failure> {
         settle_locks(&mut session.attempt()).await?;
-        // Advisory locks of the session outlast a rollback.
+        let began = session.adapter().host.clock.now();
+        let has_retries = self.retries < QUEUED_RETRIES_MAX && self.long_attempts < RETRIES_MAX;
         let locks = session.durable_locks().session_locks().clone();
         begin_pipeline(&mut session.attempt());
-        let mut frame = Frame::default();
+        let mut frame = Frame {
+            retry: has_retries.then_some(RetryPermit(locks)),
+            ..Frame::default()
+        };
         let done = run_outermost(session, self.block, &mut frame, self.deadline).await;
-        self.is_undone = !frame.forbids_retry && *session.durable_locks().session_locks() == locks;
+        self.can_retry = frame.can_retry(session);
+        let took = session.adapter().host.clock.now().since(began);
+        self.long_attempts += u32::from(took >= LONG_ATTEMPT);
         drop(frame);
         if done.is_err() {
             fail_transaction(&mut session.attempt());
@@ -64,14 +89,17 @@ impl Retryable for SingleDo<'_> {
 
     fn discard(&mut self, _: &mut Session, failure: Failure) -> Result<Retry> {
         let error = failure.into_error();
-        let is_conflict = error.sqlstate == SqlState::SERIALIZATION_FAILURE && !error.fatal;
         self.retries += 1;
-        if is_conflict && self.is_undone && self.retries <= RETRIES_MAX {
+        if is_conflict(&error) && self.can_retry {
             Ok(Retry::Stale)
         } else {
             Err(error)
         }
     }
+}
+
+pub(super) fn is_conflict(error: &SqlError) -> bool {
+    error.sqlstate == SqlState::SERIALIZATION_FAILURE && !error.fatal
 }
 
 /// Whether the statement is a query or changes rows. Some other statements, such as PREPARE,
