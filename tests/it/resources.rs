@@ -2,6 +2,7 @@
 
 pub mod exhaustion;
 mod fuzzing;
+mod http_answers;
 mod limits;
 pub mod nesting;
 mod runaway;

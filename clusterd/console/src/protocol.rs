@@ -6,6 +6,7 @@ use repr::SqlError;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use web::feed::{Change, ColumnOrder};
+use web::values::MessageMemory;
 
 /// Chosen by the page, and repeated in each reply.
 pub type RequestId = u64;
@@ -85,6 +86,8 @@ pub enum Reply {
     },
     Changes {
         changes: Vec<Change>,
+        #[serde(skip)]
+        _memory: MessageMemory,
     },
     Progress {
         timestamp: String,

@@ -5,13 +5,11 @@ use repr::error::Result;
 use serde::Serialize;
 use session::statement::output::{Output, RowSet};
 use session::{Session, limits};
-use web::values;
+use web::values::{self, MessageMemory};
 
 const VALUE_BYTES_MAX: usize = 16 << 10;
 /// Maximum size of all results of one request.
 const BYTES_MAX: usize = 8 << 20;
-/// Approximate minimum size of a value in JSON.
-const VALUE_OVERHEAD_BYTES: usize = 4;
 
 #[derive(Default, Serialize)]
 pub struct StatementResult {
@@ -22,7 +20,7 @@ pub struct StatementResult {
     pub ms: Option<f64>,
 }
 
-#[derive(Default, Serialize)]
+#[derive(Serialize)]
 struct Table {
     columns: Vec<serde_json::Value>,
     rows: Vec<Vec<Option<String>>>,
@@ -30,6 +28,8 @@ struct Table {
     truncated: bool,
     /// Some value was shortened.
     cut: bool,
+    #[serde(skip)]
+    memory: MessageMemory,
 }
 
 /// Reads the results of one request.
@@ -70,23 +70,38 @@ impl ResultReader {
             limits::may_still_fail(session.txn(), rows).then(|| limits::mark_sending(session));
         let mut table = Table {
             columns: values::columns(&rows.desc),
-            ..Table::default()
+            rows: vec![],
+            truncated: false,
+            cut: false,
+            memory: MessageMemory::new(session.adapter()),
         };
         let context = session.format_context();
         while let Some(row) = rows.next_row()? {
-            if table.rows.len() == self.rows_max || self.bytes >= BYTES_MAX {
+            if table.rows.len() == self.rows_max
+                || self.bytes + table.memory.json_bytes() >= BYTES_MAX
+            {
                 table.truncated = true;
                 break;
             }
             if running.is_some() {
                 session.cancel().check()?;
             }
-            let mut cells = values::cells(&row, &rows.desc, rows.names.as_deref(), &context);
-            table.cut |= shorten(cells.iter_mut().flatten());
-            self.bytes += cells.len() * VALUE_OVERHEAD_BYTES
-                + cells.iter().flatten().map(String::len).sum::<usize>();
-            table.rows.push(cells);
+            let cells = row.iter().zip(&rows.desc.types).map(|(datum, column)| {
+                let mut cell = values::cell(datum, &column.ty, rows.names.as_deref(), &context);
+                table.cut |= shorten(&mut cell);
+                table.memory.count(cell)
+            });
+            match cells.collect() {
+                Ok(cells) => table.rows.push(cells),
+                Err(error) if running.is_some() => return Err(error),
+                // The write has committed, so it must not seem to have failed.
+                Err(_) => {
+                    table.truncated = true;
+                    break;
+                }
+            }
         }
+        self.bytes += table.memory.json_bytes();
         Ok(table)
     }
 }

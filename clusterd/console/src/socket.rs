@@ -8,7 +8,7 @@ use crate::watch::Watches;
 use axum::Extension;
 use axum::extract::{self, State};
 use axum::response::Response;
-use futures::{SinkExt, StreamExt};
+use futures::StreamExt;
 use host::within;
 use repr::SqlError;
 use repr::error::Result;
@@ -84,7 +84,7 @@ async fn serve(
     loop {
         if let Some(message) = next
             && !matches!(
-                within(clock, ANSWER_WITHIN, stream.send(message)).await,
+                within(clock, ANSWER_WITHIN, websocket::send(stream, message)).await,
                 Some(Ok(()))
             )
         {

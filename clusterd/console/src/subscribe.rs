@@ -101,7 +101,10 @@ fn reply(event: Event) -> Reply {
             order,
             resumed: _,
         } => Reply::Start { columns, order },
-        Event::Changes(changes) => Reply::Changes { changes },
+        Event::Changes(changes, memory) => Reply::Changes {
+            changes,
+            _memory: memory,
+        },
         Event::Progress(token) => Reply::Progress {
             timestamp: token.time.to_string(),
         },

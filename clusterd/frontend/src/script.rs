@@ -1,5 +1,7 @@
 //! Statements that arrive as text: the simple query protocol and HTTP.
 
+mod result_memory;
+
 use crate::run;
 use crate::run::commit::finish_pipeline;
 use crate::run::portal::run_portal;
@@ -10,6 +12,7 @@ use executor::transaction::block::{begin_pipeline, fail_transaction};
 use host::BoxFuture;
 use repr::error::Result;
 use repr::{SqlError, SqlState};
+use result_memory::ResultMemory;
 use session::adapter::read_point::latest_state;
 use session::adapter::{Adapter, SessionStart};
 use session::login::Login;
@@ -122,15 +125,14 @@ async fn run_statements(session: &mut Session, text: &str) -> Result<Vec<Output>
         begin_pipeline(&mut session.attempt());
         session.txn_mut().mark_as_script();
     }
-    let mut outputs = vec![];
+    let (mut outputs, mut memory) = (vec![], ResultMemory::default());
     for statement in statements {
         let mut output = run_simple(session, statement).await?;
-        if let Output::Rows(rows) = &mut output {
-            rows.gather(session.cancel(), session.memory())?;
-        }
+        memory.gather(session, &mut output)?;
         outputs.push(output);
     }
     finish_pipeline(session).await?;
+    memory.attach(&mut outputs);
     Ok(outputs)
 }
 
@@ -186,9 +188,9 @@ async fn run_bound(session: &mut Session, text: &str, params: &[Option<Bytes>]) 
         return Err(no_stream());
     }
     let mut output = run_unnamed(session, params).await?;
-    if let Output::Rows(rows) = &mut output {
-        rows.gather(session.cancel(), session.memory())?;
-    }
+    let mut memory = ResultMemory::default();
+    memory.gather(session, &mut output)?;
+    memory.attach(std::slice::from_mut(&mut output));
     finish_pipeline(session).await?;
     Ok(output)
 }

@@ -1,6 +1,6 @@
 //! Runs a SUBSCRIBE statement for a client over HTTP, and turns its rows into events.
 
-use super::values;
+use super::values::{self, MessageMemory};
 use executor::introspection::latest_names;
 use executor::prepare;
 use frontend::pgwire::errors::count_error;
@@ -40,7 +40,8 @@ pub enum Event {
         order: Vec<ColumnOrder>,
         resumed: bool,
     },
-    Changes(Vec<Change>),
+    /// The receiver keeps the memory until it has sent the changes.
+    Changes(Vec<Change>, MessageMemory),
     /// All changes through this time were sent.
     Progress(ResumeToken),
     End,
@@ -156,7 +157,8 @@ impl EventFeed {
         let mut next = self.next_row().await?;
         while next.is_some() {
             let names = latest_names(&self.session.attempt(), &desc);
-            let (mut changes, mut bytes, mut complete) = (vec![], 0, None);
+            let (mut changes, mut complete) = (vec![], None);
+            let mut memory = MessageMemory::new(self.session.adapter());
             // `Some(None)` after the last row.
             let mut at_hand = Some(next);
             while let Some(Some(row)) = &at_hand {
@@ -167,24 +169,23 @@ impl EventFeed {
                     }
                     (Some(Datum::MzTimestamp(time)), _, Some(Datum::Int64(diff))) => {
                         let cells =
-                            values::cells(row, &desc, names.as_deref(), &FormatCtx::default());
+                            memory.cells(row, &desc, names.as_deref(), &FormatCtx::default())?;
                         changes.push(Change {
                             timestamp: time.to_string(),
                             diff,
                             row: of_query(cells),
                         });
-                        bytes += row.byte_len();
                     }
                     _ => return Err(SqlError::internal("a change without its timestamp")),
                 }
-                at_hand = if complete.is_none() && bytes < EVENT_BYTES {
+                at_hand = if complete.is_none() && memory.json_bytes() < EVENT_BYTES {
                     self.next_row().now_or_never().transpose()?
                 } else {
                     None
                 };
             }
             if !changes.is_empty() {
-                send(Event::Changes(changes)).await;
+                send(Event::Changes(changes, memory)).await;
             }
             if let Some(token) = complete {
                 send(Event::Progress(token)).await;

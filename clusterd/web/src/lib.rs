@@ -3,13 +3,14 @@
 //!
 //! The life of POST /sql: [`serve`] accepts the connection, and [`router`] chooses the handler. The
 //! handler authenticates the client, starts a session, runs the statements with `frontend::script`,
-//! and returns the results as JSON.
+//! and sends the results as JSON (`answer`).
 //!
 //! What this is not: it neither plans nor executes statements (crates `frontend` and `executor`),
 //! and binds no port (crate `server`).
 
 #![forbid(unsafe_code)]
 
+mod answer;
 pub mod faults;
 pub mod feed;
 pub mod forwarded;
@@ -25,6 +26,7 @@ mod webhook;
 pub mod websocket;
 
 use crate::serving::StartupStatus;
+use answer::Answer;
 use axum::extract::FromRequest;
 use axum::extract::{DefaultBodyLimit, FromRequestParts, RawQuery, Request, State};
 use axum::http::StatusCode;
@@ -40,18 +42,15 @@ use bytes::Bytes;
 use executor::subscribe::live::LivePlans;
 use frontend::pgwire::errors::count_error;
 use frontend::proxy::Endpoints;
-use frontend::script::no_stream;
 use frontend::script::run_request;
 use frontend::script::run_request_with;
 use hosts::Hosts;
 use repr::error::ErrorKind;
-use repr::format::FormatCtx;
 use repr::format::checked_text;
 use repr::{SqlError, SqlState};
 use serde::Deserialize;
 use session::adapter::{Adapter, SessionStart};
 use session::login::token::Bearer;
-use session::statement::output::{Output, RowSet};
 use std::sync::Arc;
 use std::time::Duration;
 use syntax::ast::Password;
@@ -248,7 +247,7 @@ async fn sql(Ready(adapter): Ready, State(site): State<RouteState>, request: Req
     if let Err(refused) = site.check_host(&request) {
         return (StatusCode::FORBIDDEN, refused).into_response();
     }
-    let _permit = match site.request_permit() {
+    let permit = match site.request_permit() {
         Ok(permit) => permit,
         Err(error) => {
             return (StatusCode::SERVICE_UNAVAILABLE, Json(error_body(&error))).into_response();
@@ -291,10 +290,9 @@ async fn sql(Ready(adapter): Ready, State(site): State<RouteState>, request: Req
         Some(Ok(params)) => run_request_with(&adapter, login, start, &request.query, params).await,
         Some(Err(refused)) => Err(refused),
     };
-    let results: Result<Vec<_>, SqlError> =
-        outputs.and_then(|outputs| outputs.into_iter().map(result).collect());
-    match results {
-        Ok(results) => Json(serde_json::json!({ "results": results })).into_response(),
+    let answer = outputs.and_then(Answer::new);
+    match answer {
+        Ok(answer) => answer.respond(&adapter.host, permit).await,
         Err(error) => refusal(&error),
     }
 }
@@ -390,32 +388,6 @@ fn parameter(value: &serde_json::Value) -> Result<Option<Bytes>, SqlError> {
         )
         .with_hint("Write an array as text: \"{1,2}\".")),
     }
-}
-
-fn result(output: Output) -> Result<serde_json::Value, SqlError> {
-    match output {
-        Output::Complete(tag) => Ok(serde_json::json!({ "tag": tag })),
-        Output::Empty => Ok(serde_json::json!({ "tag": "" })),
-        Output::Rows(rows) => rows_body(rows),
-        Output::CopyIn(_) | Output::CopyOut(_) | Output::Backup(_) | Output::Subscribe(_) => {
-            Err(no_stream())
-        }
-    }
-}
-
-fn rows_body(mut rows: RowSet) -> Result<serde_json::Value, SqlError> {
-    let (desc, names) = (Arc::clone(&rows.desc), rows.names.clone());
-    let mut values = vec![];
-    while let Some(row) = rows.next_row()? {
-        values.push(values::cells(
-            &row,
-            &desc,
-            names.as_deref(),
-            &FormatCtx::default(),
-        ));
-    }
-    let columns = values::columns(&desc);
-    Ok(serde_json::json!({ "tag": rows.tag(), "columns": columns, "rows": values }))
 }
 
 pub fn error_body(error: &SqlError) -> serde_json::Value {

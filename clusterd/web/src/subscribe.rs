@@ -8,18 +8,20 @@
 use super::feed::{Event, EventFeed};
 use super::{Ready, RouteState, check_texts, error_body, error_response, refusal, session_start};
 use crate::origins;
+use crate::values::MessageMemory;
 use axum::body::Body;
 use axum::extract::{Query, Request, State};
 use axum::http::StatusCode;
 use axum::http::header::ACCEPT;
 use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
 use frontend::pgwire::errors::count_error;
 use futures::{Stream, StreamExt, stream};
 use planner::plans::ResumeToken;
 use repr::Feature;
 use repr::error::Result;
 use repr::{SqlError, SqlState};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use session::Session;
 use session::adapter::Adapter;
@@ -105,7 +107,7 @@ pub(super) async fn subscribe(
         let text = tokio::select! {
             biased;
             event = events.recv() => encode(for_all_nodes(event?, &adapter)),
-            () = adapter.host.clock.sleep(KEEP_ALIVE_EVERY) => ": keep-alive\n\n".to_owned(),
+            () = adapter.host.clock.sleep(KEEP_ALIVE_EVERY) => ": keep-alive\n\n".into(),
         };
         Some((text, (events, adapter)))
     });
@@ -172,7 +174,7 @@ fn retry_later(error: SqlError) -> Response {
     event_stream(stream::iter([encode(Event::Failure(error))]))
 }
 
-fn event_stream(events: impl Stream<Item = String> + Send + 'static) -> Response {
+fn event_stream(events: impl Stream<Item = Bytes> + Send + 'static) -> Response {
     let head = [
         ("content-type", "text/event-stream"),
         ("cache-control", "no-store"),
@@ -192,27 +194,48 @@ fn for_all_nodes(mut event: Event, adapter: &Adapter) -> Event {
     event
 }
 
-fn encode(next: Event) -> String {
-    match next {
+/// An event whose memory stays counted until the connection has written it.
+struct CountedEvent {
+    text: Vec<u8>,
+    _memory: MessageMemory,
+}
+
+impl AsRef<[u8]> for CountedEvent {
+    fn as_ref(&self) -> &[u8] {
+        &self.text
+    }
+}
+
+fn encode(next: Event) -> Bytes {
+    let text = match next {
         Event::Start {
             columns,
             order: _,
             resumed,
         } => event("start", &json!({ "columns": columns, "resumed": resumed })),
-        Event::Changes(changes) => event("changes", &json!(changes)),
+        Event::Changes(changes, memory) => {
+            return Bytes::from_owner(CountedEvent {
+                text: event("changes", &changes),
+                _memory: memory,
+            });
+        }
         Event::Progress(token) => {
             let progress = event("progress", &json!({ "timestamp": token.time.to_string() }));
-            format!("id: {token}\n{progress}")
+            [format!("id: {token}\n").into_bytes(), progress].concat()
         }
         Event::End => event("end", &json!({})),
-        Event::Failure(error) => format!(
-            "retry: {RETRY_MS}\n{}",
-            event("failure", &error_body(&error))
-        ),
-    }
+        Event::Failure(error) => {
+            let failure = event("failure", &error_body(&error));
+            [format!("retry: {RETRY_MS}\n").into_bytes(), failure].concat()
+        }
+    };
+    text.into()
 }
 
 /// JSON has no line breaks, so the data is one line.
-fn event(kind: &str, data: &serde_json::Value) -> String {
-    format!("event: {kind}\ndata: {data}\n\n")
+fn event(kind: &str, data: &impl Serialize) -> Vec<u8> {
+    let mut text = format!("event: {kind}\ndata: ").into_bytes();
+    serde_json::to_writer(&mut text, data).expect("events have a form in JSON");
+    text.extend_from_slice(b"\n\n");
+    text
 }

@@ -458,3 +458,16 @@ fn a_watch_computes_no_rows_beyond_its_limit() {
         assert_eq!(reply["truncated"], true, "{}", reply["error"]);
     });
 }
+
+#[test]
+fn the_limit_of_a_result_counts_escaped_characters() {
+    run(async {
+        let node = Node::start();
+        let mut page = Page::of(&node, "clusterd").await;
+        let replies = page
+            .run("select repeat(chr(1), 10000) from generate_series(1, 200)")
+            .await;
+        assert_eq!(replies[0]["truncated"], true);
+        assert_eq!(replies[0]["rows"].as_array().map(Vec::len), Some(140));
+    });
+}

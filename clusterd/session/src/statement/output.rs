@@ -83,12 +83,20 @@ impl RowSet {
     /// # Errors
     /// 53200 if the limit is exceeded.
     pub fn held_of(mut self, pool: &Arc<Pool>) -> Result<Self> {
-        if let Rows::Gathered(rows) = &self.rows {
-            let bytes = |row: &Row| row.heap_bytes() + size_of::<Row>();
-            let bytes = rows.as_slice().iter().map(bytes).sum();
-            pool.hold(&mut self.reservation, bytes)?;
-        }
+        let bytes = self.memory_bytes();
+        pool.hold(&mut self.reservation, bytes)?;
         Ok(self)
+    }
+
+    /// The size of the rows that are in memory.
+    pub fn memory_bytes(&self) -> usize {
+        let bytes = |row: &Row| row.heap_bytes() + size_of::<Row>();
+        self.remaining().iter().map(bytes).sum()
+    }
+
+    /// As [`RowSet::holding`]. The previous reservation ends.
+    pub fn set_reservation(&mut self, reservation: Option<Reservation>) {
+        self.reservation = reservation;
     }
 
     /// `reservation`: what the rows take of the memory for queries, until they are sent.
@@ -154,8 +162,17 @@ impl RowSet {
     }
 
     pub fn tag(&self) -> String {
+        self.tag_for(self.sent)
+    }
+
+    /// The command tag once the [remaining](RowSet::remaining) rows are sent, too.
+    pub fn final_tag(&self) -> String {
+        self.tag_for(self.sent + self.remaining().len())
+    }
+
+    fn tag_for(&self, count: usize) -> String {
         if self.counted {
-            [self.tag, " ", itoa::Buffer::new().format(self.sent)].concat()
+            [self.tag, " ", itoa::Buffer::new().format(count)].concat()
         } else {
             self.tag.to_owned()
         }

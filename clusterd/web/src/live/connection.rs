@@ -2,7 +2,7 @@
 //! makes its own task wait.
 
 use super::protocol::{Reply, Request};
-use crate::websocket::{WebSocket, violation};
+use crate::websocket::{WebSocket, fragments, violation};
 use futures::{FutureExt, SinkExt, StreamExt};
 use host::{Clock, Instant, within};
 use repr::error::Result;
@@ -56,7 +56,10 @@ impl<'a> Connection<'a> {
     /// A short message stays in the buffer until [`Connection::flush`].
     pub async fn send(&mut self, reply: Reply<'_>) -> Result<()> {
         self.has_unflushed = true;
-        write(self.clock, self.socket.feed(reply.encode().into())).await
+        for fragment in fragments(reply.encode().into()) {
+            write(self.clock, self.socket.feed(fragment)).await?;
+        }
+        Ok(())
     }
 
     pub async fn flush(&mut self) -> Result<()> {

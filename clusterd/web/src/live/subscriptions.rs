@@ -7,6 +7,7 @@
 
 use super::connection::Connection;
 use super::protocol::{Change, Id, Reply, SubscriptionRequest};
+use crate::values::MessageMemory;
 use crate::websocket::violation;
 use crate::{check_texts, parameter, values};
 use bytes::Bytes;
@@ -349,9 +350,20 @@ impl Subscriptions {
     ) -> Result<()> {
         let (statement, query) = self.running.remove(position);
         self.owes_progress = true;
+        self.fail_or_restart(statement, &query, interruption, connection)
+            .await
+    }
+
+    async fn fail_or_restart(
+        &mut self,
+        statement: Statement,
+        query: &LiveQuery,
+        interruption: Interruption,
+        connection: &mut Connection<'_>,
+    ) -> Result<()> {
         match interruption {
             // Under a newer catalog, the error may be that of a definition which was replaced.
-            Interruption::Failed(error) if check(&self.session, &query).is_ok() => {
+            Interruption::Failed(error) if check(&self.session, query).is_ok() => {
                 connection
                     .send(Reply::failure(Some(statement.id), &error))
                     .await?
@@ -396,7 +408,10 @@ impl Subscriptions {
                         .await?;
                     match send_rows(&self.session, id, &query, &rows, connection).await? {
                         Ok(()) => self.running.push((statement, query)),
-                        Err(_) => self.interrupted.push(statement),
+                        Err(interruption) => {
+                            self.fail_or_restart(statement, &query, interruption, connection)
+                                .await?
+                        }
                     }
                     // The socket's buffer never shrinks, so it should not hold a whole page.
                     connection.flush().await?;
@@ -549,15 +564,14 @@ async fn send_rows(
         let names = session
             .context()
             .names_for(desc, latest_state(session.adapter()).state.catalog());
-        let (mut changes, mut bytes) = (vec![], 0);
-        while bytes < MESSAGE_BYTES
+        let (mut changes, mut memory) = (vec![], MessageMemory::new(session.adapter()));
+        while memory.json_bytes() + changes.len() * size_of::<Change>() < MESSAGE_BYTES
             && let Some((row, diff)) = rows.next()
         {
-            changes.push(Change {
-                diff: *diff,
-                row: values::cells(row, desc, names.as_deref(), &format),
-            });
-            bytes += size_of::<Change>() + row.byte_len();
+            match memory.cells(row, desc, names.as_deref(), &format) {
+                Ok(row) => changes.push(Change { diff: *diff, row }),
+                Err(error) => return Ok(Err(Interruption::Failed(error))),
+            }
         }
         connection.send(Reply::Changes { id, changes }).await?;
     }

@@ -1,0 +1,43 @@
+//! Counts the results of a request that has a single response. They count as one sum, because a pool
+//! ignores small amounts, and a request may have thousands of statements.
+
+use plan::memory::Reservation;
+use repr::error::Result;
+use session::statement::output::Output;
+use session::{Session, limits};
+
+/// Approximate size of a column's name and type.
+const COLUMN_BYTES: usize = 128;
+
+#[derive(Default)]
+pub(super) struct ResultMemory {
+    bytes: usize,
+    reservation: Option<Reservation>,
+}
+
+impl ResultMemory {
+    /// Reads the rows of a statement into memory, and counts them towards the limits of the session
+    /// and the node.
+    pub fn gather(&mut self, session: &Session, output: &mut Output) -> Result<()> {
+        let Output::Rows(rows) = output else {
+            return Ok(());
+        };
+        rows.gather(session.cancel(), session.memory())?;
+        rows.set_reservation(None);
+        self.bytes += rows.memory_bytes() + rows.desc.types.len() * COLUMN_BYTES;
+        match session.memory().hold(&mut self.reservation, self.bytes) {
+            // An error would tell the client that its committed write has had no effect.
+            Err(_) if !limits::may_still_fail(session.txn(), rows) => Ok(()),
+            held => held,
+        }
+    }
+
+    /// Keeps the memory counted until the last rows of `outputs` are freed.
+    pub fn attach(self, outputs: &mut [Output]) {
+        for output in outputs.iter_mut().rev() {
+            if let Output::Rows(rows) = output {
+                return rows.set_reservation(self.reservation);
+            }
+        }
+    }
+}
