@@ -8,7 +8,8 @@
 //!
 //! From level 2 on, writers wait instead of failing. An upgrade that begins there also runs under
 //! pgbench's transaction, a job queue and serial INSERTs. ENV's leader is replaced last, as the
-//! manual says. At level 3 the new guarantees are tested.
+//! manual says. The guarantees of level 3 are tested at the end, and throughout an upgrade that
+//! begins there.
 
 mod applications;
 
@@ -41,6 +42,8 @@ const HOLD: &str = "CLUSTERD_HOLD_LEVEL";
 const TAIL_BYTES: usize = 2 << 10;
 /// The feature level from which writers of a row wait for each other.
 const WRITERS_WAIT_FROM: u32 = 2;
+/// The feature level from which ids increase, and write locks outlast a change of the leader.
+const LEVEL_3: u32 = 3;
 /// The workloads that run once level 3 is in use.
 const AT_LEVEL_3: [Workload; 3] = [Workload::Locking, Workload::Ids, Workload::Migrations];
 
@@ -58,8 +61,8 @@ pub struct Options {
     level: Option<u32>,
     #[arg(long, default_value_t = 3)]
     nodes: usize,
-    /// Replaces the nodes by their numbers, and not ENV's leader last. This leaves out pgbench:
-    /// nodes of 0.3.0 lose their write locks when the leader changes.
+    /// Replaces the nodes by their numbers, and not ENV's leader last. Below level 3 this leaves out
+    /// pgbench: nodes of 0.3.0 lose their write locks when the leader changes.
     #[arg(long)]
     any_order: bool,
     #[command(flatten)]
@@ -73,7 +76,7 @@ impl Options {
     fn workloads(&self, old_level: u32) -> Vec<Workload> {
         if old_level < WRITERS_WAIT_FROM {
             Vec::new()
-        } else if self.any_order {
+        } else if self.any_order && old_level < LEVEL_3 {
             vec![Workload::Jobs, Workload::Ids]
         } else {
             vec![Workload::Pgbench, Workload::Jobs, Workload::Ids]
@@ -150,11 +153,14 @@ async fn upgrade(
     let chosen = options.workloads(old.level);
     println!("workloads beside the probes: {chosen:?}");
     let applications = Applications::set_up(mesh, "during", &chosen).await?;
+    let guarantees = if old.level < LEVEL_3 {
+        FeatureLevel::Below3
+    } else {
+        FeatureLevel::From3
+    };
     let replace = async |mesh: &mut Mesh, place: usize, release: &Release<'_>, level: u32| {
         let others: Vec<usize> = (0..mesh.count()).filter(|other| *other != place).collect();
-        let running = applications
-            .start(mesh, &others, FeatureLevel::Below3)
-            .await?;
+        let running = applications.start(mesh, &others, guarantees).await?;
         let probes = Probes::start(&options.clients, mesh, &others, &entries).await?;
         tokio::time::sleep(AROUND).await;
         let leads = leader(mesh).await? == place;
@@ -198,10 +204,10 @@ async fn upgrade(
         };
         replace(mesh, place, new, level).await?;
     }
-    if new.level >= 3 {
+    if new.level >= LEVEL_3 {
         check_level_3(mesh, &applications)
             .await
-            .context("at feature level 3")?;
+            .context("after the upgrade")?;
     }
     if old.newest < new.level {
         stop(mesh, 0)?;
@@ -219,7 +225,7 @@ async fn upgrade(
 async fn check_level_3(mesh: &Mesh, earlier: &Applications) -> Result<()> {
     let new = Applications::set_up(mesh, "after", &AT_LEVEL_3).await?;
     let places: Vec<usize> = (0..mesh.count()).collect();
-    println!("all nodes at level 3:");
+    println!("all nodes at the new level:");
     for applications in [earlier, &new] {
         let running = applications
             .start(mesh, &places, FeatureLevel::From3)

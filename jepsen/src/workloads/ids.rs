@@ -3,7 +3,8 @@
 //! another has ended draws larger numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use harness::Sql;
@@ -23,6 +24,8 @@ pub struct Ids {
     inserts: NumberedWrites,
     /// By the number that `inserts` gave.
     requests: Mutex<BTreeMap<u64, Request>>,
+    /// The steps of an upgrade have a history each, but their requests are compared on one clock.
+    epoch: OnceLock<Instant>,
 }
 
 /// A request that may have drawn numbers.
@@ -51,11 +54,11 @@ pub async fn run(shared: Arc<Shared>, ids: Arc<Ids>, number: usize, seed: u64) {
         let Some(sql) = hopper.hop().await else {
             continue;
         };
-        let (seq, begun) = (ids.inserts.next(), shared.history.now());
+        let (seq, begun) = (ids.inserts.next(), ids.now());
         let (outcome, returned) = ids.draw(&mut hopper, &sql, seq, &mut rng).await;
         let request = Request {
             begun,
-            ended: (outcome == WriteOutcome::Acknowledged).then(|| shared.history.now()),
+            ended: (outcome == WriteOutcome::Acknowledged).then(|| ids.now()),
             returned: returned
                 .filter(|id| !id.is_empty())
                 .as_deref()
@@ -67,6 +70,10 @@ pub async fn run(shared: Arc<Shared>, ids: Arc<Ids>, number: usize, seed: u64) {
 }
 
 impl Ids {
+    fn now(&self) -> Time {
+        self.epoch.get_or_init(Instant::now).elapsed().as_nanos() as Time
+    }
+
     fn requests(&self) -> MutexGuard<'_, BTreeMap<u64, Request>> {
         self.requests.lock().expect("requests")
     }

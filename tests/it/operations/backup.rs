@@ -361,8 +361,8 @@ fn a_slow_reader_holds_up_nobody_and_a_broken_connection_is_no_backup() {
 #[test]
 #[ignore = "slow"]
 fn data_of_older_releases_at_their_own_level_come_back() {
-    run(async {
-        for release in RELEASES {
+    for release in RELEASES {
+        run(async {
             let dir = release.unpack("one");
             let launch = Launch::new(binary(), dir.path().join("one/node1"));
             let old = release.hold(launch).start().expect("ready");
@@ -375,6 +375,6 @@ fn data_of_older_releases_at_their_own_level_come_back() {
             assert_eq!(level(&old), release.level);
             until("the level rises", async || level(&new) > release.level).await;
             release.compare(&new).await;
-        }
-    });
+        });
+    }
 }

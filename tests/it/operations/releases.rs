@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use harness::mesh::Mesh;
 use harness::server::http_request;
-use harness::{Launch, Server, Sql};
+use harness::{Launch, Server, Sql, jwt, sqlstate};
 use repr::Level;
 use tempfile::TempDir;
 
@@ -43,8 +43,15 @@ const V0_3_0: Release = Release {
     answers: include_str!("../../data/0.3.0/answers"),
 };
 
+const V0_4_0: Release = Release {
+    version: "0.4.0",
+    level: 3,
+    queries: include_str!("../../data/0.4.0/queries.sql"),
+    answers: include_str!("../../data/0.4.0/answers"),
+};
+
 /// Those of earlier feature levels.
-pub const RELEASES: [Release; 3] = [
+pub const RELEASES: [Release; Level::NEWEST.0 as usize] = [
     Release {
         version: "0.1.0",
         level: 0,
@@ -53,6 +60,7 @@ pub const RELEASES: [Release; 3] = [
     },
     V0_2_0,
     V0_3_0,
+    V0_4_0,
 ];
 
 impl Release {
@@ -132,8 +140,8 @@ async fn session(server: &Server) -> Sql {
 #[test]
 #[ignore = "slow"]
 fn the_data_of_a_single_node_open_whole() {
-    run(async {
-        for release in RELEASES {
+    for release in RELEASES {
+        run(async {
             let dir = release.unpack("one");
             let launch = Launch::new(binary(), dir.path().join("one/node1"));
             let mut server = launch.start().expect("ready");
@@ -153,18 +161,22 @@ fn the_data_of_a_single_node_open_whole() {
             let sql = session(&server).await;
             let view = "select orders from revenue where customer = 'customer 1'";
             assert_eq!(column(&sql, view).await, "69");
-        }
-    });
+        });
+    }
 }
 
 #[test]
 #[ignore = "slow"]
 fn the_data_of_three_nodes_open_whole() {
     let _addresses = take_addresses();
-    run(async {
-        for release in RELEASES {
+    for release in RELEASES {
+        run(async {
             let dir = release.unpack("three");
-            let start = |number| one_of_three(dir.path(), number).spawn().expect("a process");
+            let start = |number| {
+                patient(one_of_three(dir.path(), number))
+                    .spawn()
+                    .expect("a process")
+            };
             let mut servers = [1, 2, 3].map(start);
             for server in &mut servers {
                 server.wait_ready().expect("ready");
@@ -178,8 +190,8 @@ fn the_data_of_three_nodes_open_whole() {
                 .expect("a write");
             let sql = session(&servers[2]).await;
             soon(&sql, "select * from sales.nothing", "8").await;
-        }
-    });
+        });
+    }
 }
 
 /// A release opens a directory only if this is at most its level, or 1.
@@ -191,8 +203,8 @@ fn format_of(data_dir: &Path) -> u32 {
 
 #[test]
 fn a_directory_stays_open_to_its_release_until_the_level_rises() {
-    run(async {
-        for release in [V0_2_0, V0_3_0] {
+    for release in [V0_2_0, V0_3_0, V0_4_0] {
+        run(async {
             let dir = release.unpack("one");
             let data_dir = dir.path().join("one/node1");
             let launch = Launch::new(binary(), &data_dir);
@@ -203,14 +215,14 @@ fn a_directory_stays_open_to_its_release_until_the_level_rises() {
             drop(held);
             let _server = launch.start().expect("ready");
             assert_eq!(format_of(&data_dir), Level::NEWEST.0);
-        }
-    });
+        });
+    }
 }
 
 #[test]
 fn backups_of_releases_come_back_with_their_rules() {
-    run(async {
-        for release in [V0_2_0, V0_3_0] {
+    for release in [V0_2_0, V0_3_0, V0_4_0] {
+        run(async {
             let dir = release.unpack("backup");
             let path = |name: &str| dir.path().join(name).display().to_string();
             let (file, data_dir) = (path("backup/file"), path("restored"));
@@ -224,8 +236,8 @@ fn backups_of_releases_come_back_with_their_rules() {
             let server = Launch::new(binary(), &data_dir).start().expect("ready");
             release.compare(&server).await;
             rules_hold(&session(&server).await).await;
-        }
-    });
+        });
+    }
 }
 
 #[test]
@@ -243,6 +255,28 @@ fn the_rules_of_release_0_2_0_hold_in_its_data_directory() {
         };
         assert_eq!(post("battery staple"), 200);
         assert_ne!(post("another secret"), 200);
+    });
+}
+
+#[test]
+fn tokens_of_release_0_4_0_log_in_unless_their_key_is_public() {
+    run(async {
+        let dir = V0_4_0.unpack("one");
+        let launch = Launch::new(binary(), dir.path().join("one/node1"));
+        let server = launch.start().expect("ready");
+        let target = server.target();
+        let user = target.connect_as("app_user", Some(&jwt::token(7))).await;
+        let visible = "select count(*), min(title) from card_titles";
+        assert_eq!(
+            column(&user.expect("a session"), visible).await,
+            "30|Card 107"
+        );
+
+        let mut claims = jwt::claims(7);
+        claims["iss"] = "careless".into();
+        let token = jwt::signed_with_secret(&claims, b"https://127.0.0.1:1/.well-known/jwks.json");
+        let refused = target.connect_as("app_user", Some(&token)).await.err();
+        assert_eq!(sqlstate(&refused.expect("a refusal")), "55000");
     });
 }
 
