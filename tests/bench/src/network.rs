@@ -41,10 +41,10 @@ pub struct Options {
     /// The round trips of `pgbench`, `latency` and `bytes`.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 20, 60, 150])]
     round_trips_ms: Vec<u64>,
-    /// Their shares of lost packets.
+    /// The shares of lost packets in those measurements.
     #[arg(long, value_delimiter = ',', default_values_t = [0, 2], value_parser = value_parser!(u8).range(..100))]
     loss_percent: Vec<u8>,
-    /// Leaves out their conditions with one node behind 16 Mbit/s.
+    /// Leaves out the conditions with one node behind 16 Mbit/s.
     #[arg(long)]
     no_narrow_link: bool,
     /// The duration of pgbench in each condition.

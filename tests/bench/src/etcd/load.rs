@@ -14,6 +14,8 @@ use crate::mesh::cpu_seconds;
 
 /// Bytes of a value.
 pub const VALUE_BYTES: usize = 256;
+/// The table of the keys in clusterd.
+pub const CREATE_TABLE: &str = "create table puts (k bigint primary key, v text not null)";
 /// Keys that are read.
 pub const KEYS: u64 = 10_000;
 
@@ -87,7 +89,7 @@ impl Side {
             Side::Clusterd(nodes) => {
                 let sql = nodes[0].connect().await?;
                 for text in [
-                    "create table puts (k bigint primary key, v text not null)".to_owned(),
+                    CREATE_TABLE.to_owned(),
                     format!(
                         "insert into puts select g, '{value}' from generate_series(0, {}) g",
                         KEYS - 1

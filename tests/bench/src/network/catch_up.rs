@@ -8,8 +8,8 @@ use super::bulk::{self, Load};
 use super::latency::Writers;
 use super::testbed::{self, Condition, NARROW_MBIT_PER_SECOND};
 use super::{Options, Report};
-use crate::etcd::load::Side;
-use crate::measure::percentile;
+use crate::etcd::load::{CREATE_TABLE, Side};
+use crate::measure::{must, percentile};
 
 /// Two on each of the other nodes. Their rows take little of the narrow link.
 const WRITERS: usize = 4;
@@ -37,7 +37,7 @@ pub async fn run(
             .map(|place| mesh.node(place).target())
             .into(),
     );
-    others.fill().await?;
+    must(&mesh.sql(leader).await?, CREATE_TABLE).await?;
     let load = Load::prepare(&mesh, leader, bulk::CLIENTS).await?;
     condition.apply(&mesh, late);
     let before = percentile(
