@@ -305,6 +305,7 @@ impl Transport for FaultTransport {
                 && let Some(before) = reported.get(&(peer, lane))
             {
                 link.bytes_received = before.bytes_received;
+                link.large_bytes_received = before.large_bytes_received;
             }
             reported.insert((peer, lane), link.clone());
         }

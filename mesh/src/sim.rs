@@ -176,6 +176,9 @@ impl Net {
             if let Ok(peer) = self.find(from, to) {
                 let counters = &peer.lane(from.me.node, lane).counters;
                 Counters::add(&counters.bytes_received, piece);
+                if is_large {
+                    Counters::add(&counters.large_bytes_received, piece);
+                }
             }
         };
         self.transmit(ends, bytes, count).await;

@@ -216,6 +216,12 @@ scripts! {
     minority_of_two_fails_fast_and_computes_what_it_has,
     statements_of_all_nodes_take_turns,
     views_that_are_planned_again_wait_together,
+    a_distant_leader_hands_over,
+    a_leader_with_hanging_syncs_hands_over,
+    distant_nodes_make_progress,
+    large_writes_cross_narrow_links,
+    progress_returns_after_a_jump_of_the_delay,
+    slow_disks_everywhere_keep_the_leader,
     chaos_on_slow_links,
     chaos,
 }

@@ -273,6 +273,10 @@ impl Transport for Traced {
         self.inner.stats()
     }
 
+    fn round_trip(&self, peer: NodeId) -> Duration {
+        self.inner.round_trip(peer)
+    }
+
     fn close(&self, reason: &str) -> BoxFuture<'static, ()> {
         self.inner.close(reason)
     }

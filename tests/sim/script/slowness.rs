@@ -23,7 +23,8 @@ impl Script {
         match verb {
             // link [NODE | from=NODE to=NODE] [delay=DURATION] [jitter=DURATION] [loss=PERCENT]
             // [reorder=PERCENT] [mbit=N]: sets all links, those of a node, or one direction of one.
-            // The delay is that of each direction. `heal` does not change links.
+            // The delay is that of each direction. `heal` does not change links. Use it after
+            // `nodes`, whose tables must get their fixed ids before new replicas take those.
             "link" => self.set_links(args)?,
             // syncs hang | DURATION [NODE]: the delay of the syncs of one node, or of all.
             "syncs" => {
