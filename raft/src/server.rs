@@ -63,7 +63,7 @@ impl Server {
                     self.shared.check_quorum.note_leader_contact(now);
                 }
                 if let (RpcKind::AppendNext, Some(previous)) = (kind, &request.prev_log_id) {
-                    self.wait_for_entry(log_pos(previous)).await;
+                    self.wait_for_entry(log_pos(previous), leader.term).await;
                 }
                 let kept = LocalLog::new(&self.wal, &self.shared);
                 if let Some(index) = kept.replaced_by(&request) {
@@ -122,9 +122,9 @@ impl Server {
         }
     }
 
-    /// Waits for an entry that an earlier request brings. If that request fails, the leader cancels
-    /// the later ones.
-    async fn wait_for_entry(&self, entry: LogPos) {
+    /// Waits for an entry that an earlier request of the leader of `term` brings. If that request
+    /// fails, the leader sends the entry again, or is replaced.
+    async fn wait_for_entry(&self, entry: LogPos, term: u64) {
         let group = self.shared.config.group;
         let is_purged = || {
             self.wal
@@ -134,7 +134,7 @@ impl Server {
         };
         loop {
             let appended = self.shared.appended.notified();
-            if self.wal.has(group, entry) || is_purged() {
+            if self.wal.has(group, entry) || is_purged() || self.shared.read_index.term() > term {
                 return;
             }
             appended.await;

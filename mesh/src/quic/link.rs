@@ -12,7 +12,7 @@ mod dial;
 
 use super::frame::{Decoder, Frame, FrameError, SMALL_FRAME_BYTES_MAX, frame_limit};
 use super::hello::{CLOSED_MALFORMED, CLOSED_STOPPING};
-use super::priorities::StreamPriorities;
+use super::priorities::{StreamPriorities, small_call_bytes_max};
 use super::queue::{Batch, Large, Queue};
 use super::{Shared, pump};
 use crate::stats::Counters;
@@ -313,7 +313,10 @@ impl Link {
             state.next_id %= 4;
         }
         state.pending.insert(id, done);
-        let delivered = state.queue.push(call_frame(id, kind, timeout, body));
+        let small_bytes_max = small_call_bytes_max(self.lane, state.pending.len());
+        let delivered = state
+            .queue
+            .push_call(call_frame(id, kind, timeout, body), small_bytes_max);
         drop(state);
         self.wake.notify_one();
         Ok(Waiting {
@@ -720,19 +723,32 @@ pub(super) fn write_alone(
     let (connection, counters) = (connection.clone(), counters.clone());
     let work = async move {
         let bytes = large.bytes();
+        let Large {
+            head,
+            body,
+            mut in_transit,
+        } = large;
+        let cancelled = async {
+            match &mut in_transit {
+                Some(in_transit) => in_transit.closed().await,
+                None => std::future::pending().await,
+            }
+        };
         // If sending fails, the connection ends, and its calls fail.
-        if let Ok(mut send) = connection.open_uni().await
-            && send.set_priority(priority).is_ok()
-            && send
-                .write_all_chunks(&mut [large.head, large.body])
-                .await
-                .is_ok()
-        {
-            Counters::add(&counters.bytes_sent, bytes);
-            let _ = send.finish();
-            let _ = send.stopped().await;
+        if let Ok(mut send) = connection.open_uni().await {
+            let deliver = async {
+                send.set_priority(priority).ok()?;
+                send.write_all_chunks(&mut [head, body]).await.ok()?;
+                Counters::add(&counters.bytes_sent, bytes);
+                send.finish().ok()?;
+                send.stopped().await.ok()
+            };
+            tokio::select! {
+                biased;
+                _ = deliver => {}
+                () = cancelled => send.reset(pump::RESET_LOST).unwrap_or_default(),
+            }
         }
-        drop(large.in_transit);
         done(bytes);
     };
     shared.host.spawn.spawn("mesh-large-out", Box::pin(work));

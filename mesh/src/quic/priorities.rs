@@ -7,6 +7,22 @@
 use protocol::Lane;
 use quinn::SendStream;
 
+use super::frame::SMALL_BODY_BYTES_MAX;
+
+/// With more unanswered calls than this, a queue may have formed on the link.
+const BACKLOG_CALLS: usize = 4;
+const BACKLOG_SMALL_BYTES_MAX: usize = 1 << 10;
+
+/// The largest call that shares the stream of small messages. That stream is ordered, so a backlog of
+/// pipelined appends or proposals on it would delay heartbeats like one large message.
+pub(super) fn small_call_bytes_max(lane: Lane, unanswered: usize) -> usize {
+    if matches!(lane, Lane::Raft | Lane::Control) && unanswered > BACKLOG_CALLS {
+        BACKLOG_SMALL_BYTES_MAX
+    } else {
+        SMALL_BODY_BYTES_MAX
+    }
+}
+
 pub(super) struct StreamPriorities {
     lane: Lane,
     last: i32,

@@ -20,8 +20,9 @@ pub(super) struct Queue {
 pub(super) struct Large {
     pub head: Bytes,
     pub body: Bytes,
-    /// Dropped when the peer has received the frame, or never will.
-    pub in_transit: oneshot::Sender<()>,
+    /// For a call: dropped when the peer has received the frame, or never will. If the other end is
+    /// dropped first, the rest of the frame is not sent.
+    pub in_transit: Option<oneshot::Sender<()>>,
 }
 
 impl Large {
@@ -53,26 +54,40 @@ impl Queue {
         self.small.len() + self.large_bytes
     }
 
-    /// For a large frame, returns the other end of [`Large::in_transit`].
-    pub(super) fn push(&mut self, frame: Frame) -> Option<oneshot::Receiver<()>> {
+    pub(super) fn push(&mut self, frame: Frame) {
+        self.push_with_limit(frame, SMALL_BODY_BYTES_MAX);
+    }
+
+    /// If the body is longer than `small_bytes_max`, returns the other end of [`Large::in_transit`].
+    pub(super) fn push_call(
+        &mut self,
+        frame: Frame,
+        small_bytes_max: usize,
+    ) -> Option<oneshot::Receiver<()>> {
+        let large = self.push_with_limit(frame, small_bytes_max)?;
+        let (in_transit, delivered) = oneshot::channel();
+        large.in_transit = Some(in_transit);
+        Some(delivered)
+    }
+
+    fn push_with_limit(&mut self, frame: Frame, small_bytes_max: usize) -> Option<&mut Large> {
         let mut head = BytesMut::new();
         let at = self.small.len();
         let body = frame.encode_head(&mut self.small);
-        if body.len() <= SMALL_BODY_BYTES_MAX {
+        if body.len() <= small_bytes_max {
             self.small.extend_from_slice(&body);
             return None;
         }
         head.extend_from_slice(&self.small[at..]);
         self.small.truncate(at);
-        let (in_transit, delivered) = oneshot::channel();
         let large = Large {
-            in_transit,
+            in_transit: None,
             head: head.freeze(),
             body,
         };
         self.large_bytes += large.bytes();
         self.large.push(large);
-        Some(delivered)
+        self.large.last_mut()
     }
 
     pub(super) fn take(&mut self) -> Batch {

@@ -36,8 +36,9 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(3600);
 /// The log is kept for a follower that is catching up until it has this size. Then the follower
 /// gets a snapshot instead.
 const LOG_BYTES_MAX: u64 = 1 << 30;
-/// The margin before a request counts as lost doubles with each loss, at most this often. That
-/// ensures progress where the transport cannot see the slow link, as behind a relay.
+/// The transport cannot see a slow link behind a relay. So the margin before a request counts as lost
+/// allows for this rate there, and doubles with each loss, at most [`DOUBLINGS_MAX`] times.
+const RELAYED_BYTES_PER_MS: u64 = 256;
 const DOUBLINGS_MAX: u32 = 12;
 
 type Request = AppendEntriesRequest<Types>;
@@ -197,7 +198,10 @@ impl AppendPipeline<'_> {
             OldestRequest::InTransit if peers.is_sending(*target) => {}
             OldestRequest::InTransit => self.progress = OldestRequest::DeliveredBy(clock.now()),
             OldestRequest::DeliveredBy(delivered) => {
-                let margin = 2 * (interval + peers.round_trip(*target)) * (1 << *losses);
+                let bytes = self.in_flight.front().map_or(0, |(_, bytes)| *bytes as u64);
+                let relayed = Duration::from_millis(bytes / RELAYED_BYTES_PER_MS);
+                let margin =
+                    (2 * (interval + peers.round_trip(*target)) + relayed) * (1 << *losses);
                 if shared.check_quorum.last_heartbeat(*target) > Some(delivered + margin) {
                     self.client.losses = (losses + 1).min(DOUBLINGS_MAX);
                     return Err(self.failure(PeerError::Timeout));

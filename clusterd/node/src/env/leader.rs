@@ -47,6 +47,8 @@ struct Failed {
     reason: String,
     /// The request may have been executed.
     perhaps_done: bool,
+    /// The error of the transport, if that has failed.
+    transport: Option<CallError>,
 }
 
 impl Failed {
@@ -54,6 +56,7 @@ impl Failed {
         Failed {
             reason: reason.to_string(),
             perhaps_done: false,
+            transport: None,
         }
     }
 
@@ -61,15 +64,17 @@ impl Failed {
         Failed {
             reason: reason.to_string(),
             perhaps_done: true,
+            transport: None,
         }
     }
 }
 
 impl From<CallError> for Failed {
     fn from(error: CallError) -> Failed {
-        match error.delivery() {
-            Delivery::Never => Failed::not_done(error),
-            Delivery::Unknown => Failed::perhaps(error),
+        Failed {
+            reason: error.to_string(),
+            perhaps_done: error.delivery() == Delivery::Unknown,
+            transport: Some(error),
         }
     }
 }
@@ -313,10 +318,10 @@ impl Env {
                 self.check_command(command)?;
             }
             let bytes = self.encode(command)?;
-            let deadline = self.deadline();
+            let mut deadline = self.deadline();
             let mut perhaps_done = false;
             loop {
-                let asked = self.leader();
+                let (asked, sent) = (self.leader(), self.host.clock.now());
                 let failed = match self.try_propose(bytes.clone()).await {
                     // An earlier attempt may have committed the command, even if this one was refused.
                     Ok(Err(error)) if perhaps_done => {
@@ -326,6 +331,13 @@ impl Env {
                     Err(failed) => failed,
                 };
                 perhaps_done |= failed.perhaps_done;
+                // The time on a narrow link, or in the queue for it, was no search for a leader.
+                let was_long = self.host.clock.now().since(sent) > self.patience();
+                if let (Some(CallError::Full { .. }), _) | (Some(CallError::Lost { .. }), true) =
+                    (&failed.transport, was_long)
+                {
+                    deadline = self.deadline();
+                }
                 if !self.pause_until(deadline, asked).await {
                     self.abandoned.store(true, Ordering::Relaxed);
                     return Err(if perhaps_done {

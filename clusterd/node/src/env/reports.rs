@@ -5,13 +5,15 @@ use bytes::Bytes;
 use host::Instant;
 use mesh::Message;
 use parking_lot::Mutex;
-use protocol::NodeInfo;
+use protocol::{Lane, NodeInfo};
 use repr::NodeId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a silent node is waited for. It is still asked, because it may just have come back.
 const SILENT_WITHIN: Duration = Duration::from_millis(100);
+/// A bulk transfer is costly to repeat, so it outlasts a few late health checks.
+const BULK_SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// The state of another node.
 #[derive(Clone, Debug)]
@@ -30,10 +32,12 @@ pub(crate) type NeighbourTable = Mutex<BTreeMap<NodeId, Neighbour>>;
 impl Env {
     /// Whether the node has not answered its last health check.
     pub fn is_silent(&self, node: NodeId) -> bool {
-        let neighbours = self.neighbours.lock();
-        neighbours
-            .get(&node)
-            .is_some_and(|of| of.silent_since.is_some())
+        self.silence(node).is_some()
+    }
+
+    fn silence(&self, node: NodeId) -> Option<Duration> {
+        let since = self.neighbours.lock().get(&node)?.silent_since?;
+        Some(self.host.clock.now().since(since))
     }
 
     /// Whether all these nodes are in this node's zone, and answer.
@@ -53,11 +57,16 @@ impl Env {
         message: Message,
         within: Duration,
     ) -> Option<Bytes> {
+        let silence_max = if message.lane == Lane::Bulk {
+            BULK_SILENCE_MAX
+        } else {
+            Duration::ZERO
+        };
         let silent = async {
             loop {
                 let round_trip = self.transport.round_trip(node);
                 self.host.clock.sleep(SILENT_WITHIN + round_trip).await;
-                if self.is_silent(node) {
+                if self.silence(node) >= Some(silence_max) {
                     break;
                 }
             }

@@ -24,6 +24,8 @@ use super::Env;
 const READ_WITHIN: Duration = Duration::from_secs(10);
 /// The node reads the part piece by piece, and reports it if that makes no progress.
 const STORE_WITHIN: Duration = Duration::from_secs(3600);
+/// For one step of the disk while a part is copied.
+const DISK_WITHIN: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// Pieces of one part that are requested at a time, so that a copy does not wait for round trips.
 const PIECES_MAX: usize = 4;
@@ -87,6 +89,9 @@ pub async fn blocking<T: Send + 'static>(
 pub async fn call(env: &Env, node: NodeId, lane: Lane, call: &PartCall) -> Result<Bytes> {
     let within = if matches!(call, PartCall::Store(_)) {
         STORE_WITHIN
+    } else if lane == Lane::Bulk {
+        // Behind a relay the time in transit counts, and the pieces share the link.
+        READ_WITHIN * PIECES_MAX as u32
     } else {
         READ_WITHIN
     };
@@ -143,7 +148,7 @@ pub fn sources(env: &Env, id: PartId) -> Vec<NodeId> {
 /// Makes sure that this node has an intact and durable copy.
 pub(crate) async fn fetch(env: &Env, part: &Arc<Part>) -> Result<()> {
     let (files, wanted) = (Arc::clone(&env.files), Arc::clone(part));
-    let mut result = blocking(env, move || files.verify(&wanted)).await;
+    let mut result = disk_step(env, move || files.verify(&wanted)).await;
     for node in sources(env, part.id) {
         if !result
             .as_ref()
@@ -158,12 +163,24 @@ pub(crate) async fn fetch(env: &Env, part: &Arc<Part>) -> Result<()> {
 
 async fn copy_from(env: &Env, node: NodeId, part: &Arc<Part>) -> Result<()> {
     let (files, wanted) = (Arc::clone(&env.files), Arc::clone(part));
-    let mut copy = blocking(env, move || IncomingCopy::new(&files, &wanted)).await?;
+    let mut copy = disk_step(env, move || IncomingCopy::new(&files, &wanted)).await?;
     let mut pieces = read_pieces(env, node, part);
     while let Some(bytes) = pieces.next().await.transpose()? {
-        copy = blocking(env, move || copy.append(&bytes).map(|()| copy)).await?;
+        copy = disk_step(env, move || copy.append(&bytes).map(|()| copy)).await?;
     }
-    blocking(env, move || copy.finish()).await
+    disk_step(env, move || copy.finish()).await
+}
+
+/// Like [`blocking`], but fails if the disk hangs, so that the writer of the part asks another node.
+async fn disk_step<T: Send + 'static>(
+    env: &Env,
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let done = host::within(&*env.host.clock, DISK_WITHIN, blocking(env, work)).await;
+    done.unwrap_or_else(|| {
+        let text = format!("the disk of node {} does not answer", env.node().0);
+        Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, text))
+    })
 }
 
 /// The pieces of a node's copy of a part, in order.

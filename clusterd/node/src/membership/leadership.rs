@@ -4,7 +4,9 @@
 //! A voter is better than the leader if it has `--prefer-leader` and the leader has not, which counts
 //! for ENV only. Among equally preferred nodes, it is better if it reaches a majority in less than
 //! half the time. It takes over when it has been better, and healthy, at every check for a minute.
-//! Two nodes are never better than each other, so a leadership does not move back and forth.
+//!
+//! A leader's own traffic can lengthen its round trips, and that would move with the leadership. So
+//! the minute doubles each time that a node hands the same group to a closer voter.
 
 use crate::env::Env;
 use crate::lead::Clusters;
@@ -22,6 +24,9 @@ use std::time::Duration;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 const BETTER_FOR: Duration = Duration::from_secs(60);
+const DOUBLINGS_MAX: u32 = 7;
+/// Hand-overs that are older than this do not lengthen the wait.
+const REMEMBERED_FOR: Duration = Duration::from_secs(24 * 3600);
 /// A smaller gain may be no more than the load on the leader, which would move with the leadership.
 const GAIN_US_MIN: u64 = 10_000;
 /// A node whose disk takes longer for a write would soon have to hand over again.
@@ -72,11 +77,32 @@ impl LeaderRank {
     }
 }
 
+/// The recent hand-overs of this node to closer voters, by group.
+#[derive(Default)]
+struct PastHandovers(Vec<(Option<ClusterId>, Instant)>);
+
+impl PastHandovers {
+    fn note(&mut self, cluster: Option<ClusterId>, now: Instant) {
+        self.0.retain(|(_, at)| now.since(*at) < REMEMBERED_FOR);
+        self.0.push((cluster, now));
+    }
+
+    /// For how long a voter has to be closer before the next hand-over.
+    fn wait(&self, cluster: Option<ClusterId>, now: Instant) -> Duration {
+        let recent = self
+            .0
+            .iter()
+            .filter(|(of, at)| *of == cluster && now.since(*at) < REMEMBERED_FOR);
+        BETTER_FOR * (1 << DOUBLINGS_MAX.min(recent.count() as u32))
+    }
+}
+
 /// Answers other leaders, and looks for successors in the groups that this node leads. Never returns.
 pub async fn run(env: Arc<Env>, clusters: Arc<Clusters>) {
     serve(&env);
     let clock = &env.host().clock;
     let mut better_since: BTreeMap<(Option<ClusterId>, NodeId), Instant> = BTreeMap::new();
+    let mut past = PastHandovers::default();
     loop {
         clock.sleep(CHECK_EVERY).await;
         if !env
@@ -92,13 +118,23 @@ pub async fn run(env: Arc<Env>, clusters: Arc<Clusters>) {
         better_since.retain(|voter, _| better.contains_key(voter));
         let now = clock.now();
         let mut due = Vec::from_iter(better);
-        due.retain(|(voter, _)| {
-            now.since(*better_since.entry(*voter).or_insert(now)) >= BETTER_FOR
+        let is_preferred = env.storage().view().members().prefers_leader(env.node());
+        let by_preference = |rank: &LeaderRank| rank.is_preferred && !is_preferred;
+        due.retain(|(voter, rank)| {
+            let wait = if by_preference(rank) {
+                BETTER_FOR
+            } else {
+                past.wait(voter.0, now)
+            };
+            now.since(*better_since.entry(*voter).or_insert(now)) >= wait
         });
         due.sort_by_key(|((cluster, _), rank)| (*cluster, !rank.is_preferred, rank.majority_us));
         due.dedup_by_key(|((cluster, _), _)| *cluster);
         for ((cluster, successor), rank) in due {
             better_since.retain(|(of, _), _| *of != cluster);
+            if !by_preference(&rank) {
+                past.note(cluster, now);
+            }
             tracing::info!(
                 cluster = cluster.map(tracing::field::display),
                 %successor,
@@ -192,6 +228,17 @@ fn fitness(env: &Env) -> LeaderFitness {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_handover_of_a_day_doubles_the_wait_for_the_next() {
+        let (mut past, now) = (PastHandovers::default(), Instant::default());
+        for minutes in [1, 2, 4, 8, 16, 32, 64, 128, 128] {
+            assert_eq!(past.wait(None, now).as_secs(), 60 * minutes);
+            past.note(None, now);
+        }
+        assert_eq!(past.wait(Some(ClusterId(1)), now), BETTER_FOR);
+        assert_eq!(past.wait(None, now + REMEMBERED_FOR), BETTER_FOR);
+    }
 
     #[test]
     fn preference_counts_first_and_then_only_a_large_gain() {
