@@ -108,11 +108,7 @@ impl Peers for MeshPeers {
     }
 
     fn accept_pipelining(&self) -> bool {
-        self.storage
-            .view()
-            .catalog()
-            .level
-            .has(Feature::AppendStreams)
+        self.storage.view().catalog().level.has(Feature::Pipelining)
     }
 
     fn round_trip(&self, to: u64) -> Duration {

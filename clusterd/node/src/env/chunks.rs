@@ -54,12 +54,7 @@ impl<'a> ChunkSender<'a> {
                 writes,
             })
         };
-        let is_ordered = env
-            .storage
-            .view()
-            .catalog()
-            .level
-            .has(Feature::AppendStreams);
+        let is_ordered = env.storage.view().catalog().level.has(Feature::Pipelining);
         ChunkSender {
             env,
             chunks: chunks.into_iter().zip(first..).map(command).collect(),

@@ -185,8 +185,8 @@ features! {
         WebhookTimestamps,
     }
     4 => {
-        /// A Raft leader sends its appends to a follower in one stream, without waiting for answers.
-        AppendStreams,
+        /// Appends, chunks and pieces of snapshots may overtake each other; the receiver orders them.
+        Pipelining,
         /// Nodes report how well they could lead, and a leader hands over to a better one.
         LeaderHandover,
         /// ENV's state has the zone of each node.
