@@ -203,6 +203,7 @@ scripts! {
     reads_stay_in_their_zone,
     a_leader_with_a_full_disk_hands_over,
     a_link_between_processes_pauses,
+    a_preferred_node_takes_over_and_stays,
     a_replaced_process_0_returns,
     quick_resizes_do_not_pile_up_replicas,
     processes_start_again_after_a_crash,

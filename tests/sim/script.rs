@@ -161,6 +161,17 @@ impl Script {
                     self.propose(Command::Node(locate)).await?;
                 }
             }
+            // prefer NODE...: these nodes have `--prefer-leader`, and no zone.
+            "prefer" => {
+                while let Some(node) = args.next_pos() {
+                    let locate = NodeOp::SetLocation {
+                        gateway: self.sim.life(self.id(Some(node))?)?.gateway,
+                        zone: None,
+                        prefers_leader: true,
+                    };
+                    self.propose(Command::Node(locate)).await?;
+                }
+            }
             // name NAME leader | NODE | another: from now on that node has this name.
             "name" => self.name(args)?,
             // write NODE VALUE [as=NAME]; read NODE [as=NAME]; bump NODE [as=NAME]; local NODE
