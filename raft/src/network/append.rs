@@ -73,6 +73,14 @@ impl Client {
             (AppendEntriesResponse::Conflict, None, _) => {
                 return Err(unreachable_because("it reports a conflict with no entry"));
             }
+            // After disks were set back, the target may return the later term that this node has
+            // made up for it (`Server::next_term`). openraft would not step down for its own vote.
+            (AppendEntriesResponse::HigherVote(vote), _, _)
+                if vote.leader_id.voted_for == self.shared.config.node =>
+            {
+                let vote = Vote::new(vote.leader_id.term, self.target);
+                return Ok(AppendEntriesResponse::HigherVote(vote));
+            }
             _ => {}
         }
         Ok(answer)
@@ -160,8 +168,8 @@ mod tests {
     use host::sim::SimDisk;
     use openraft::network::RaftNetworkFactory;
 
-    #[tokio::test]
-    async fn only_entries_that_a_follower_has_acknowledged_are_left_out() {
+    /// The client of node 1 for node 2.
+    async fn client() -> Client {
         let host = Host {
             disk: Arc::new(SimDisk::new(1)),
             ..Host::real()
@@ -171,13 +179,32 @@ mod tests {
         let config = GroupConfig::new(ENV_GROUP, 1, GroupClass::Env, "/snapshots");
         let shared = Arc::new(Shared::new(config, host, Arc::default(), fatal).unwrap());
         shared.check_quorum.set_voters(&[1].into());
-        let (vote, last) = (Vote::new_committed(4, 1), LogPos { term: 4, index: 9 });
         let mut network = Network {
-            shared: shared.clone(),
+            shared,
             wal,
             peers: Arc::new(NoPeers),
         };
-        let mut client = network.new_client(2, &Member::default()).await;
+        network.new_client(2, &Member::default()).await
+    }
+
+    #[tokio::test]
+    async fn a_later_vote_for_the_leader_itself_deposes_it() {
+        let sent = SentAppend {
+            leader: Vote::new_committed(2, 1),
+            previous: None,
+            last: None,
+            acknowledged: None,
+        };
+        let higher = |node| AppendEntriesResponse::HigherVote(Vote::new(3, node));
+        let mut client = client().await;
+        assert_eq!(client.accept(sent, higher(1)).unwrap(), higher(2));
+        assert_eq!(client.accept(sent, higher(3)).unwrap(), higher(3));
+    }
+
+    #[tokio::test]
+    async fn only_entries_that_a_follower_has_acknowledged_are_left_out() {
+        let mut client = client().await;
+        let (vote, last) = (Vote::new_committed(4, 1), LogPos { term: 4, index: 9 });
         client.has = Some((vote, last));
         client.acknowledged(vote, last);
         let is_known = |index| {
@@ -195,7 +222,7 @@ mod tests {
         assert!(is_known(9));
         assert!(!is_known(10), "nobody has said so");
         // A disk that was set back may lack the entries that it was known to have.
-        shared.disks.catches_up(2, last);
+        client.shared.disks.catches_up(2, last);
         assert!(!is_known(9));
         client.acknowledged(vote, last);
         assert!(is_known(9));
