@@ -13,6 +13,8 @@ use serde::de::IgnoredAny;
 const LAYERS_MAX: usize = 2;
 /// No key is shorter than this in any encoding.
 const ENCODED_BYTES_MIN: usize = 32;
+/// A random secret could begin like a shorter host name.
+const HOST_BYTES_MIN: usize = 8;
 /// Parts of PEM, SSH's key files, JWKs, XML signatures and URLs, in lower case.
 const MARKERS: [&str; 11] = [
     "-----",
@@ -27,8 +29,11 @@ const MARKERS: [&str; 11] = [
     "/.well-known/",
     "jwks.json",
 ];
+/// Extensions of files with keys or certificates.
+const EXTENSIONS: [&str; 7] = ["cer", "crt", "der", "json", "jwk", "pem", "pub"];
 
-/// Whether the value is or contains a certificate, a public key, a JSON object or a URL.
+/// Whether the value is or contains a certificate, a public key, a JSON object, a URL or the name of
+/// a key file.
 pub(super) fn looks_public(value: &[u8]) -> bool {
     is_public_within(value, LAYERS_MAX)
 }
@@ -48,7 +53,36 @@ fn is_public_within(value: &[u8], layers: usize) -> bool {
 fn is_public_text(text: &str) -> bool {
     let lower = text.to_ascii_lowercase();
     MARKERS.iter().any(|marker| lower.contains(marker))
+        || is_location(text.trim())
         || text.trim_start().starts_with('{') && serde_json::from_str::<IgnoredAny>(text).is_ok()
+}
+
+/// Whether a text is `scheme://..`, `host.domain/..` or the name of a key file.
+fn is_location(text: &str) -> bool {
+    let is_made_of = |text: &str, others: &str| {
+        !text.is_empty()
+            && text
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || others.contains(c))
+    };
+    let is_host = |authority: &str| {
+        let host = authority.split(':').next().unwrap_or_default();
+        // Some generators of secrets use dots and slashes, but together with capital letters.
+        !host.contains(char::is_uppercase)
+            && host.len() >= HOST_BYTES_MIN
+            && host.contains('.')
+            && host.split('.').all(|label| is_made_of(label, "-"))
+    };
+    let has_scheme = text
+        .split_once("://")
+        .is_some_and(|(scheme, _)| is_made_of(scheme, "+"));
+    let has_host = text
+        .split_once('/')
+        .is_some_and(|(host, path)| is_host(host) && is_made_of(path, "/.-_"));
+    let has_extension = text
+        .rsplit_once('.')
+        .is_some_and(|(_, end)| EXTENSIONS.contains(&end));
+    has_scheme || has_host || has_extension
 }
 
 /// Certificates, their chains and requests, and keys are all a SEQUENCE of a few known types.
@@ -175,6 +209,26 @@ mod tests {
         ];
         for value in values.iter().flat_map(|value| encodings(value)) {
             assert!(looks_public(&value), "{}", value.escape_ascii());
+        }
+    }
+
+    #[test]
+    fn locations_of_keys_are_public_in_any_spelling() {
+        for (value, is_public) in [
+            (
+                "id.example.com/realms/Main/protocol/openid-connect/certs",
+                true,
+            ),
+            (
+                "192.0.2.7:8443/realms/main/protocol/openid-connect/certs",
+                true,
+            ),
+            ("s3://company-public-keys/auth/signing", true),
+            ("/etc/ssl/certs/identity-provider-public.pem\n", true),
+            ("correct.horse.battery.staple.and.more.words", false),
+            ("N9qo8uLO.ickgx2ZMRZo/MyeIjZAgcfl7p92ldGxad68", false),
+        ] {
+            assert_eq!(looks_public(value.as_bytes()), is_public, "{value}");
         }
     }
 
