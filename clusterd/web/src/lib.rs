@@ -391,12 +391,20 @@ fn parameter(value: &serde_json::Value) -> Result<Option<Bytes>, SqlError> {
 }
 
 pub fn error_body(error: &SqlError) -> serde_json::Value {
+    let [detail, hint] = [&error.detail, &error.hint].map(|text| text.as_deref().map(error_text));
     let mut fields = serde_json::json!({
-        "code": error.sqlstate, "message": error.message, "detail": error.detail, "hint": error.hint,
+        "code": error.sqlstate, "message": error_text(&error.message), "detail": detail, "hint": hint,
         "position": error.position,
     });
     if let Some(context) = &error.context {
-        fields["context"] = context.as_str().into();
+        fields["context"] = error_text(context).into();
     }
     serde_json::json!({ "error": fields })
+}
+
+/// An error may quote a huge value, and no memory limit counts its JSON.
+fn error_text(text: &str) -> String {
+    const BYTES_MAX: usize = 64 << 10;
+    let (kept, rest) = text.split_at(text.floor_char_boundary(BYTES_MAX));
+    [kept, if rest.is_empty() { "" } else { "…" }].concat()
 }

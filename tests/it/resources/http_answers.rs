@@ -70,6 +70,14 @@ fn the_json_of_an_answer_is_not_held_in_memory() {
 }
 
 #[test]
+fn an_error_quotes_only_the_start_of_a_huge_value() {
+    let error = &answer(&Node::start(), "select repeat('€', 100000)::int")["error"];
+    let message = error["message"].as_str().expect("a message");
+    assert_eq!(error["code"], "22P02");
+    assert!(message.len() < 66_000 && message.ends_with("€…"));
+}
+
+#[test]
 fn the_results_of_a_request_count_together_and_before_its_commit() {
     let node = small_node();
     answer(&node, "create table t (k int)");
