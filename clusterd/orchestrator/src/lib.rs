@@ -66,6 +66,8 @@ impl fmt::Debug for TokenText {
 pub struct Service {
     pub id: ServiceId,
     pub cluster: ClusterId,
+    /// The number of services of the replica.
+    pub processes: u32,
     pub cpu_millis: u32,
     pub memory_bytes: u64,
     pub disk_bytes: u64,

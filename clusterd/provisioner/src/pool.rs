@@ -97,6 +97,7 @@ fn service(
     Service {
         id,
         cluster,
+        processes: size.processes,
         cpu_millis: size.cpu_millis,
         memory_bytes: size.memory_bytes,
         disk_bytes: size.disk_bytes,

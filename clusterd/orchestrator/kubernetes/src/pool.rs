@@ -232,15 +232,17 @@ fn pod(mut template: Value, service: &Service, metadata: &Value) -> Option<Value
         "limits": {"memory": memory},
     });
     if let Some(zone) = &service.zone {
-        prefer_zone(&mut template["spec"], zone);
+        prefer_zone(&mut template["spec"], zone, service.processes);
     }
     Some(template)
 }
 
 /// It is only a preference, so that a zone without room does not keep a replica from running.
-fn prefer_zone(spec: &mut Value, zone: &str) {
-    // This constraint would pull the processes of one replica apart.
-    if let Some(Value::Array(constraints)) = spec.get_mut("topologySpreadConstraints") {
+fn prefer_zone(spec: &mut Value, zone: &str, processes: u32) {
+    // This constraint keeps replicas apart if a zone has no room, but also the processes of one.
+    if processes > 1
+        && let Some(Value::Array(constraints)) = spec.get_mut("topologySpreadConstraints")
+    {
         constraints.retain(|constraint| constraint["topologyKey"] != label::ZONE);
     }
     let in_zone = json!({"key": label::ZONE, "operator": "In", "values": [zone]});
@@ -262,12 +264,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_preferred_zone_replaces_only_the_spreading_over_zones() {
+    fn only_replicas_of_several_processes_lose_the_spreading_over_zones() {
         let mut spec = json!({
             "topologySpreadConstraints": [{"topologyKey": "host"}, {"topologyKey": label::ZONE}],
             "affinity": {"podAntiAffinity": {}},
         });
-        prefer_zone(&mut spec, "b");
+        prefer_zone(&mut spec, "b", 1);
+        assert_eq!(
+            spec["topologySpreadConstraints"][1]["topologyKey"],
+            label::ZONE
+        );
+        prefer_zone(&mut spec, "b", 2);
         assert_eq!(
             spec["topologySpreadConstraints"],
             json!([{"topologyKey": "host"}])
