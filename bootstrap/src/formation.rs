@@ -343,8 +343,10 @@ impl Formation {
         });
         let missing: Vec<_> = missing.cloned().collect();
         let replaced = missing.iter().find(|member| {
-            let mut others = self.others.values();
-            others.any(|other| other.said.me.address == member.address)
+            let mut others = self.others.iter();
+            others.any(|(key, other)| {
+                other.said.me.address == member.address && *key != member.public_key
+            })
         });
         if let Some(Founder { address, .. }) = replaced {
             return format!(

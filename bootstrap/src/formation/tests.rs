@@ -115,6 +115,15 @@ fn different_expectations_are_named() {
 }
 
 #[test]
+fn a_founder_that_has_not_agreed_yet_is_not_called_exchanged() {
+    let mut nodes = [node(1, 2), node(2, 2)];
+    meet_all(&mut nodes, start());
+    nodes[0].agree(vec![founder(1), founder(2)]);
+    let text = nodes[0].waits_for(start());
+    assert!(text.ends_with("waiting for n2:1"), "{text}");
+}
+
+#[test]
 fn a_disk_that_was_emptied_is_another_node() {
     // Before anything is agreed, the node with the new key replaces the one with the old key.
     let mut nodes = [node(1, 2), node(2, 2)];
