@@ -6,7 +6,8 @@
 //! half the time. It takes over when it has been better, and healthy, at every check for a minute.
 //!
 //! A leader's own traffic can lengthen its round trips, and that would move with the leadership. So
-//! the minute doubles each time that a node hands the same group to a closer voter.
+//! the minute doubles with each hand-over after which the node's own round trip to a majority has
+//! halved. Without that halving, no cycle of nodes can each be twice as fast as the one before.
 
 use crate::env::Env;
 use crate::lead::Clusters;
@@ -51,12 +52,8 @@ impl LeaderRank {
         node: NodeId,
         fitness: &LeaderFitness,
     ) -> Option<LeaderRank> {
-        let voters = &group.1.voters;
-        let round_trip = |voter: &u64| fitness.round_trips_us.get(&NodeId(*voter)).copied();
-        let mut round_trips: Vec<u64> = voters.iter().filter_map(round_trip).collect();
-        round_trips.sort_unstable();
         Some(LeaderRank {
-            majority_us: *round_trips.get(voters.len() / 2)?,
+            majority_us: majority_us(&group.1.voters, fitness)?,
             ..LeaderRank::at_best(env, group, node)
         })
     }
@@ -77,23 +74,67 @@ impl LeaderRank {
     }
 }
 
-/// The recent hand-overs of this node to closer voters, by group.
+/// A node's round trip to a majority of the voters, if it reaches one.
+fn majority_us(voters: &BTreeSet<u64>, fitness: &LeaderFitness) -> Option<u64> {
+    let round_trip = |voter: &u64| fitness.round_trips_us.get(&NodeId(*voter)).copied();
+    let mut round_trips: Vec<u64> = voters.iter().filter_map(round_trip).collect();
+    round_trips.sort_unstable();
+    round_trips.get(voters.len() / 2).copied()
+}
+
+/// The recent hand-overs of this node to closer voters.
 #[derive(Default)]
-struct PastHandovers(Vec<(Option<ClusterId>, Instant)>);
+struct PastHandovers(Vec<Handover>);
+
+struct Handover {
+    cluster: Option<ClusterId>,
+    voters: BTreeSet<u64>,
+    at: Instant,
+    /// This node's round trip to a majority while it led.
+    majority_us: u64,
+    /// Whether that round trip has halved soon afterwards.
+    was_needless: bool,
+}
 
 impl PastHandovers {
-    fn note(&mut self, cluster: Option<ClusterId>, now: Instant) {
-        self.0.retain(|(_, at)| now.since(*at) < REMEMBERED_FOR);
-        self.0.push((cluster, now));
+    fn note(
+        &mut self,
+        cluster: Option<ClusterId>,
+        voters: &BTreeSet<u64>,
+        own: &LeaderFitness,
+        at: Instant,
+    ) {
+        self.0
+            .extend(majority_us(voters, own).map(|majority_us| Handover {
+                cluster,
+                voters: voters.clone(),
+                at,
+                majority_us,
+                was_needless: false,
+            }));
+    }
+
+    /// Finds the needless hand-overs, and forgets the others after a minute.
+    fn review(&mut self, own: &LeaderFitness, now: Instant) {
+        self.0.retain_mut(|past| {
+            let current = majority_us(&past.voters, own);
+            past.was_needless |= current.is_some_and(|us| 2 * us < past.majority_us);
+            let kept_for = if past.was_needless {
+                REMEMBERED_FOR
+            } else {
+                BETTER_FOR
+            };
+            now.since(past.at) < kept_for
+        });
     }
 
     /// For how long a voter has to be closer before the next hand-over.
-    fn wait(&self, cluster: Option<ClusterId>, now: Instant) -> Duration {
-        let recent = self
+    fn wait(&self, cluster: Option<ClusterId>) -> Duration {
+        let needless = self
             .0
             .iter()
-            .filter(|(of, at)| *of == cluster && now.since(*at) < REMEMBERED_FOR);
-        BETTER_FOR * (1 << DOUBLINGS_MAX.min(recent.count() as u32))
+            .filter(|past| past.cluster == cluster && past.was_needless);
+        BETTER_FOR * (1 << DOUBLINGS_MAX.min(needless.count() as u32))
     }
 }
 
@@ -114,7 +155,9 @@ pub async fn run(env: Arc<Env>, clusters: Arc<Clusters>) {
         {
             continue;
         }
-        let better = better_voters(&env, &led_groups(&env, &clusters)).await;
+        let (groups, own_fitness) = (led_groups(&env, &clusters), fitness(&env));
+        past.review(&own_fitness, clock.now());
+        let better = better_voters(&env, &groups, &own_fitness).await;
         better_since.retain(|voter, _| better.contains_key(voter));
         let now = clock.now();
         let mut due = Vec::from_iter(better);
@@ -124,7 +167,7 @@ pub async fn run(env: Arc<Env>, clusters: Arc<Clusters>) {
             let wait = if by_preference(rank) {
                 BETTER_FOR
             } else {
-                past.wait(voter.0, now)
+                past.wait(voter.0)
             };
             now.since(*better_since.entry(*voter).or_insert(now)) >= wait
         });
@@ -132,8 +175,10 @@ pub async fn run(env: Arc<Env>, clusters: Arc<Clusters>) {
         due.dedup_by_key(|((cluster, _), _)| *cluster);
         for ((cluster, successor), rank) in due {
             better_since.retain(|(of, _), _| *of != cluster);
-            if !by_preference(&rank) {
-                past.note(cluster, now);
+            if !by_preference(&rank)
+                && let Some((_, status)) = groups.iter().find(|(of, _)| *of == cluster)
+            {
+                past.note(cluster, &status.voters, &own_fitness, now);
             }
             tracing::info!(
                 cluster = cluster.map(tracing::field::display),
@@ -164,11 +209,11 @@ fn led_groups(env: &Env, clusters: &Clusters) -> Vec<LedGroup> {
 async fn better_voters(
     env: &Env,
     groups: &[LedGroup],
+    own_fitness: &LeaderFitness,
 ) -> BTreeMap<(Option<ClusterId>, NodeId), LeaderRank> {
-    let own_fitness = fitness(env);
     let mut candidates = vec![];
     for group in groups {
-        let Some(own) = LeaderRank::of(env, group, env.node(), &own_fitness) else {
+        let Some(own) = LeaderRank::of(env, group, env.node(), own_fitness) else {
             continue;
         };
         for node in group.1.voters.iter().copied().map(NodeId) {
@@ -229,15 +274,36 @@ fn fitness(env: &Env) -> LeaderFitness {
 mod tests {
     use super::*;
 
+    /// Node 1 at this distance from nodes 2 and 3.
+    fn at_ms(ms: u64) -> LeaderFitness {
+        let round_trips = [(1, 0), (2, 1000 * ms), (3, 1000 * ms)];
+        LeaderFitness {
+            is_healthy: true,
+            round_trips_us: round_trips.map(|(node, us)| (NodeId(node), us)).into(),
+        }
+    }
+
     #[test]
-    fn each_handover_of_a_day_doubles_the_wait_for_the_next() {
+    fn each_needless_handover_of_a_day_doubles_the_wait_for_the_next() {
         let (mut past, now) = (PastHandovers::default(), Instant::default());
         for minutes in [1, 2, 4, 8, 16, 32, 64, 128, 128] {
-            assert_eq!(past.wait(None, now).as_secs(), 60 * minutes);
-            past.note(None, now);
+            assert_eq!(past.wait(None).as_secs(), 60 * minutes);
+            past.note(None, &[1, 2, 3].into(), &at_ms(150), now);
+            past.review(&at_ms(20), now);
         }
-        assert_eq!(past.wait(Some(ClusterId(1)), now), BETTER_FOR);
-        assert_eq!(past.wait(None, now + REMEMBERED_FOR), BETTER_FOR);
+        assert_eq!(past.wait(Some(ClusterId(1))), BETTER_FOR);
+        past.review(&at_ms(20), now + REMEMBERED_FOR);
+        assert_eq!(past.wait(None), BETTER_FOR);
+    }
+
+    #[test]
+    fn a_node_that_stays_distant_hands_over_as_soon_the_next_time() {
+        let (mut past, now) = (PastHandovers::default(), Instant::default());
+        past.note(None, &[1, 2, 3].into(), &at_ms(150), now);
+        for (minutes, ms) in [(0, 140), (1, 140), (2, 1)] {
+            past.review(&at_ms(ms), now + minutes * BETTER_FOR);
+            assert_eq!(past.wait(None), BETTER_FOR);
+        }
     }
 
     #[test]
