@@ -218,6 +218,7 @@ scripts! {
     statements_of_all_nodes_take_turns,
     views_that_are_planned_again_wait_together,
     a_distant_leader_hands_over,
+    a_handler_does_not_swallow_an_outage,
     a_leader_with_hanging_syncs_hands_over,
     distant_nodes_make_progress,
     large_writes_cross_narrow_links,

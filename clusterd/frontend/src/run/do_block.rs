@@ -6,7 +6,8 @@
 //!
 //! A conflict that the server reports (40001) is no ordinary error. Code for PostgreSQL does not
 //! expect it where PostgreSQL would wait, so `WHEN OTHERS` would turn it into a lost write. Only a
-//! handler that names it catches it, and only if the DO cannot run again (`retry`).
+//! handler that names it catches it, and only if the DO cannot run again (`retry`). `WHEN OTHERS`
+//! does not catch an outage either: in PostgreSQL, that would end the connection.
 
 mod loops;
 mod plans;
@@ -24,7 +25,7 @@ use host::Instant;
 use planner::plans::DdlPlan;
 use planner::{Plan, Variable};
 use plans::StatementCache;
-use repr::error::Result;
+use repr::error::{ErrorKind, Result};
 use repr::{Datum, Row, SqlError, SqlState, SqlType};
 use retry::RetryPermit;
 use session::statement::output::{Output, RowSet};
@@ -195,12 +196,18 @@ fn handler_for<'a>(
     session: &Session,
     frame: &Frame,
 ) -> Option<&'a Handler> {
-    let is_conflict = retry::is_conflict(error) && frame.origin == ErrorOrigin::Server;
+    let is_of_server = frame.origin == ErrorOrigin::Server;
+    let is_conflict = is_of_server && retry::is_conflict(error);
+    let is_outage = is_of_server
+        && matches!(
+            error.kind(),
+            ErrorKind::Unreachable | ErrorKind::ShuttingDown | ErrorKind::UnknownOutcome
+        );
     if error.fatal || is_conflict && frame.can_retry(session) {
         return None;
     }
     let catches = |condition: &Condition| match condition {
-        Condition::Others if is_conflict => false,
+        Condition::Others if is_conflict || is_outage => false,
         Condition::Others | Condition::Sqlstate(_) => condition.catches(error.sqlstate),
     };
     handlers
