@@ -65,7 +65,11 @@ pub async fn bytes(options: &Options, condition: Condition, report: &mut Report<
     }
     let after = followers.map(sent_to);
     let most = (after[0] - before[0]).max(after[1] - before[1]) as f64 / MB as f64;
-    let measured = format!("{most:.1} MB for {:.1} MB", written.megabytes());
+    let rate = written.megabytes() / written.time.as_secs_f64();
+    let measured = format!(
+        "{most:.1} MB for {:.1} MB at {rate:.2} MB/s",
+        written.megabytes()
+    );
     report.ratio_at_most(
         "bytes sent to a follower",
         &measured,
