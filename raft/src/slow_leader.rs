@@ -47,11 +47,14 @@ impl DiskLag {
         let log = wal.state(group);
         let durable = log.vote.and_then(|vote| wal.last_durable(group, vote));
         let positions = [log.last, log.committed, durable.max(log.purged)];
+        // A deposed leader keeps its role until the successor's term is on its disk.
+        let has_followers = shared.has_heard_quorum(shared.timeouts.quorum_contact());
         if self.is_too_slow(
             shared.host.clock.now(),
             shared.timeouts.round_trip(),
             positions,
-        ) && let Some(successor) = most_caught_up(raft)
+        ) && has_followers
+            && let Some(successor) = most_caught_up(raft)
         {
             tracing::warn!(
                 group = group.0,

@@ -222,6 +222,7 @@ scripts! {
     a_leader_with_hanging_syncs_hands_over,
     distant_nodes_make_progress,
     large_writes_cross_narrow_links,
+    loads_do_not_wait_for_a_narrow_link,
     progress_returns_after_a_jump_of_the_delay,
     slow_disks_everywhere_keep_the_leader,
     chaos_on_slow_links,

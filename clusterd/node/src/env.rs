@@ -258,6 +258,8 @@ pub struct Env {
     locks: locks::NodeLocks,
     chunk_order: chunks::ChunkOrder,
     apply_progress: health::ApplyProgress,
+    lag_warning: health::LagWarning,
+    copy_speeds: transfer::CopySpeeds,
     pub(crate) neighbours: reports::NeighbourTable,
     pub(crate) claims: claims::Claims,
 }
@@ -288,6 +290,8 @@ impl Env {
             locks: locks::NodeLocks::new(),
             chunk_order: chunks::ChunkOrder::default(),
             apply_progress: health::ApplyProgress::default(),
+            lag_warning: health::LagWarning::default(),
+            copy_speeds: transfer::CopySpeeds::default(),
             neighbours: reports::NeighbourTable::default(),
             claims: claims::Claims::default(),
         });

@@ -41,8 +41,18 @@ fn insert(first_id: u64, rows: u64, row_bytes: u64) -> String {
 #[test]
 #[ignore = "slow"]
 fn default_flags_form_serve_and_fail_over_at_150_ms() {
+    form_serve_and_fail_over(150, |launch| launch);
+}
+
+#[test]
+#[ignore = "slow"]
+fn election_wan_forms_serves_and_fails_over_at_600_ms() {
+    form_serve_and_fail_over(600, |launch| launch.args(&["--election", "wan"]));
+}
+
+fn form_serve_and_fail_over(round_trip_ms: u64, adjust: fn(Launch) -> Launch) {
     run(async {
-        let (mut mesh, _dir) = form(Link::round_trip_ms(150), |launch| launch).await;
+        let (mut mesh, _dir) = form(Link::round_trip_ms(round_trip_ms), adjust).await;
         let sql = sessions(&mesh).await;
         let [leader, writer, reader] = roles(&mesh).await;
         let view = "create materialized view total as select count(*) from docs";
@@ -98,6 +108,9 @@ fn bulk_writes_cross_lossy_and_narrow_links_once() {
                 "{share} times the rows over {link:?}"
             );
         }
+        let huge = "insert into docs values (-1, repeat(repeat('x', 1000), 50000))";
+        assert_eq!(sql[writer].state(huge).await, "54000");
+        all(&sql[writer], &[&insert(total, 1, 1)]).await;
     });
 }
 
@@ -155,6 +168,19 @@ fn a_leader_whose_disk_hangs_hands_over_and_is_not_ready() {
         until("the node names its disk", async || {
             let (code, reason) = status(&mesh, leader, "/readyz");
             code == 503 && reason.contains("the disk has not completed a write")
+        })
+        .await;
+        until("the node refuses writes, and names its disk", async || {
+            let refused = sql[leader]
+                .client()
+                .batch_execute(&insert(1, 1, 1))
+                .await
+                .expect_err("no commit");
+            let refused = refused.as_db_error().expect("an error of the server");
+            refused.code().code() == "57P03"
+                && refused
+                    .detail()
+                    .is_some_and(|detail| detail.contains("the disk"))
         })
         .await;
         said(mesh.node(leader), "the disk does not complete a write");

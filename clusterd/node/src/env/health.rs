@@ -10,6 +10,7 @@ use std::time::Duration;
 const DISK_WAIT_MAX: Duration = Duration::from_secs(3);
 /// A node is not ready if it has entries, but has applied none for this long.
 const APPLY_WAIT_MAX: Duration = Duration::from_secs(10);
+const LAG_WARNING_EVERY: Duration = Duration::from_secs(60);
 
 /// While the log has unapplied entries: the applied index, and when it was first observed.
 #[derive(Default)]
@@ -34,7 +35,30 @@ impl ApplyProgress {
     }
 }
 
+/// The earliest time for the next warning that statements wait for the log.
+#[derive(Default)]
+pub(super) struct LagWarning(Mutex<Instant>);
+
+impl LagWarning {
+    pub fn log(&self, entries_behind: u64, now: Instant) {
+        let mut next = self.0.lock();
+        if now >= *next {
+            *next = now + LAG_WARNING_EVERY;
+            tracing::warn!(
+                entries_behind,
+                "statements wait while this node catches up; its link or its disk is too slow for the writes"
+            );
+        }
+    }
+}
+
 impl Env {
+    /// Whether this node's role as the leader is likely out of date. Raft changes the role only when
+    /// the successor's term is on disk.
+    pub(super) fn is_stalled_without_quorum(&self) -> bool {
+        self.group.disk_wait() > DISK_WAIT_MAX && !self.group.has_quorum()
+    }
+
     /// # Errors
     /// The reason why this node is stalled.
     pub fn check_progress(&self) -> Result<(), String> {

@@ -106,10 +106,22 @@ impl Env {
         Err(self.unread(&reason))
     }
 
+    /// The error of a request that found no leader, for which this node itself may be to blame.
+    fn no_leader(&self, reason: &str) -> SqlError {
+        let error = SqlError::new(
+            SqlState::CANNOT_CONNECT_NOW,
+            "the environment has no reachable leader",
+        );
+        error.with_detail(match self.check_progress() {
+            Ok(()) => reason.to_owned(),
+            Err(stall) => format!("{reason}; on this node, {stall}"),
+        })
+    }
+
     /// The error of a read that found no leader.
     fn unread(&self, reason: &str) -> SqlError {
         self.abandoned.store(true, Ordering::Relaxed);
-        no_leader(reason).with_hint(
+        self.no_leader(reason).with_hint(
             "Try again, or SET clusterd.isolation = 'stale serializable' to read what this node has.",
         )
     }
@@ -303,8 +315,8 @@ impl Env {
         let bytes = self.encode(command)?;
         match self.while_confirmed(pin!(self.group.propose(bytes))).await {
             Some(Ok(_)) => Ok(()),
-            Some(Err(error)) => Err(no_leader(&error.to_string())),
-            None => Err(no_leader("no quorum confirms the entry")),
+            Some(Err(error)) => Err(self.no_leader(&error.to_string())),
+            None => Err(self.no_leader("no quorum confirms the entry")),
         }
     }
 
@@ -343,7 +355,7 @@ impl Env {
                     return Err(if perhaps_done {
                         unknown_outcome_after(&failed.reason)
                     } else {
-                        no_leader(&failed.reason)
+                        self.no_leader(&failed.reason)
                         .with_hint("Try again; reads with clusterd.isolation = 'stale serializable' still work.")
                     });
                 }
@@ -353,6 +365,7 @@ impl Env {
 
     async fn try_propose(&self, command: Bytes) -> Attempt<Applied> {
         match self.leader_elsewhere()? {
+            None if self.is_stalled_without_quorum() => Err(Failed::not_done(ReadError::NoQuorum)),
             None => match self
                 .while_confirmed(pin!(self.group.propose(command)))
                 .await
@@ -472,8 +485,14 @@ impl Env {
                     .and_then(|node| raft_link(&*self.transport, node));
                 let received = link.map(|link| link.large_bytes_received);
                 let progress = (*self.group.applied().borrow(), received);
-                if before.replace(progress) == Some(progress) {
-                    return;
+                match before.replace(progress) {
+                    None => {}
+                    Some(before) if before == progress => return,
+                    Some(_) => {
+                        let applied = progress.0.map_or(0, |pos| pos.index);
+                        self.lag_warning
+                            .log(index.saturating_sub(applied), clock.now());
+                    }
                 }
                 clock.sleep_until(self.deadline()).await;
             }
@@ -511,15 +530,8 @@ impl Env {
     }
 }
 
-fn no_leader(reason: &str) -> SqlError {
-    SqlError::new(
-        SqlState::CANNOT_CONNECT_NOW,
-        "the environment has no reachable leader",
-    )
-    .with_detail(reason.to_owned())
-}
-
 fn too_large(bytes: u64, limit: u64) -> SqlError {
     let text = format!("a log entry of {bytes} bytes is larger than {limit} bytes");
     SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
+        .with_hint("Each row has to fit into one log entry. Split large values over several rows.")
 }

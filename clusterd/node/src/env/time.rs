@@ -60,6 +60,7 @@ impl Env {
         let time = self.clocks.step(self.reading(), last_ts, leads, members);
         // Only the leader does this.
         if leads
+            && !self.is_stalled_without_quorum()
             && time.saturating_sub(last_ts) >= CLOSE_FROM.as_micros() as u64
             && let Err(error) = self
                 .propose_as_leader(&Command::Close {

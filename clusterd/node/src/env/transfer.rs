@@ -1,11 +1,12 @@
 //! Reads and copies parts between nodes.
 
-use std::collections::BTreeSet;
+mod durability;
+mod speeds;
+
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
 use futures::stream::{self, BoxStream, StreamExt};
 use host::BoxFuture;
 use mesh::{Message, Refusal, Request};
@@ -14,11 +15,12 @@ use protocol::cluster::{decode, encode};
 use protocol::part_files::{MESSAGE_BYTES_MAX, PartCall};
 use protocol::{Kind, Lane};
 use repr::{NodeId, SqlError, SqlState};
-use state::command::Holders;
-use state::{NodeStatus, State};
+use state::NodeStatus;
 use storage::{IncomingCopy, RemoteParts};
 
 use super::Env;
+pub use durability::replicate;
+pub(super) use speeds::CopySpeeds;
 
 /// For a node that still answers health checks.
 const READ_WITHIN: Duration = Duration::from_secs(10);
@@ -26,7 +28,6 @@ const READ_WITHIN: Duration = Duration::from_secs(10);
 const STORE_WITHIN: Duration = Duration::from_secs(3600);
 /// For one step of the disk while a part is copied.
 const DISK_WITHIN: Duration = Duration::from_secs(60);
-const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// Pieces of one part that are requested at a time, so that a copy does not wait for round trips.
 const PIECES_MAX: usize = 4;
 
@@ -139,6 +140,7 @@ pub fn sources(env: &Env, id: PartId) -> Vec<NodeId> {
             env.is_silent(*node),
             !has(*node),
             !is_near(*node),
+            env.copy_speeds.is_slow(*node, env.host.clock.now()),
             id.hash_with(node.0),
         )
     });
@@ -231,127 +233,6 @@ async fn read_copy(env: &Env, node: NodeId, part: &Part) -> Result<Vec<Bytes>> {
     } else {
         Err(parts::damaged(part.id))
     }
-}
-
-/// Copies parts that this node has written until they are as durable as a log entry, and adds the
-/// copies to `holders`.
-pub fn replicate<'a>(
-    env: &'a Env,
-    parts: Vec<Arc<Part>>,
-    holders: &'a mut Holders,
-) -> BoxFuture<'a, Result<()>> {
-    Box::pin(async move {
-        for part in parts {
-            let nodes = holders
-                .entry(part.id)
-                .or_insert_with(|| [env.node()].into());
-            let mut deadline = None;
-            while let Err(error) = replicate_once(env, &part, nodes).await {
-                let now = env.host.clock.now();
-                if error.kind().is_no_space() || now > *deadline.get_or_insert(now + env.patience())
-                {
-                    return Err(error);
-                }
-                env.host.clock.sleep(RETRY_AFTER).await;
-            }
-        }
-        Ok(())
-    })
-}
-
-async fn replicate_once(env: &Env, part: &Arc<Part>, holders: &mut BTreeSet<NodeId>) -> Result<()> {
-    let (copies, mut others) = {
-        let state = env.storage.view();
-        holders.retain(|node| state.members().counts_as_holder(*node));
-        let mut others = Vec::from_iter(state.members().active_core_nodes());
-        others.retain(|node| *node != env.node() && !holders.contains(node));
-        others.sort_by_key(|node| {
-            (
-                env.is_silent(*node),
-                state.full_nodes().contains_key(node),
-                part.id.hash_with(node.0),
-            )
-        });
-        (state.members().durable_copies(), others)
-    };
-    let store = PartCall::Store(Arc::clone(part));
-    // The environment survives the loss of every node but its only voter.
-    if let Some(voter) = env
-        .leader()
-        .filter(|voter| copies == 1 && !holders.contains(voter))
-    {
-        call(env, voter, Lane::Bulk, &store).await?;
-        holders.insert(voter);
-    }
-    let mut failure = SqlError::new(SqlState::CANNOT_CONNECT_NOW, "too few nodes can store rows");
-    // DROP NODE may remove a draining node at any moment, so one copy has to be on an active one.
-    let is_draining = |node: &NodeId| {
-        let state = env.storage.view();
-        state
-            .members()
-            .nodes()
-            .get(node)
-            .is_some_and(|node| node.status == NodeStatus::Draining)
-    };
-    let copies = copies.max(holders.iter().filter(|node| is_draining(node)).count() + 1);
-    while let Some(asked) = next_holders(env, holders, &others, copies) {
-        if asked.is_empty() {
-            return Err(failure);
-        }
-        others.retain(|node| !asked.contains(node));
-        let answers = join_all(
-            asked
-                .iter()
-                .map(|node| call(env, *node, Lane::Bulk, &store)),
-        )
-        .await;
-        for (node, answer) in asked.into_iter().zip(answers) {
-            match answer {
-                Ok(_) => _ = holders.insert(node),
-                Err(error) => failure = error,
-            }
-        }
-    }
-    Ok(())
-}
-
-/// The nodes of `others` that should be asked for a copy now, away from the zones of the holders.
-/// `None` if the part is durable.
-fn next_holders(
-    env: &Env,
-    holders: &BTreeSet<NodeId>,
-    others: &[NodeId],
-    copies: usize,
-) -> Option<Vec<NodeId>> {
-    let state = env.storage.view();
-    let zones = state.members().zones();
-    let mut ranked = Vec::from_iter(holders.iter().chain(others).copied());
-    zones.spread(&mut ranked, 1);
-    ranked.retain(|node| !holders.contains(node));
-    ranked.sort_by_key(|node| (env.is_silent(*node), state.full_nodes().contains_key(node)));
-    if holders.len() >= copies {
-        let zone = insufficient_zone(&state, holders)?;
-        ranked.retain(|node| zones.of(*node) != Some(zone));
-    }
-    ranked.truncate(copies.saturating_sub(holders.len()).max(1));
-    Some(ranked)
-}
-
-/// The zone of all holders, if the part has to wait for a copy in another one. With three zones a
-/// log entry needs two, so the wait costs no availability as long as two others have room.
-fn insufficient_zone<'a>(state: &'a State, holders: &BTreeSet<NodeId>) -> Option<&'a str> {
-    let zones = state.members().zones();
-    let zone = zones.of(*holders.first()?)?;
-    let takers = state.members().active_core_nodes().filter(|node| {
-        !state.full_nodes().contains_key(node) && !state.copy_policy().absent.contains(node)
-    });
-    let other_zones = zones
-        .group(takers)
-        .into_keys()
-        .flatten()
-        .filter(|other| *other != zone);
-    let is_confined = holders.iter().all(|node| zones.of(*node) == Some(zone));
-    (is_confined && other_zones.count() >= 2).then_some(zone)
 }
 
 struct MeshParts(Weak<Env>);

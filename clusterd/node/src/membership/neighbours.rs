@@ -176,7 +176,9 @@ impl Neighbours {
     fn log_slow_links(&self, others: &[NodeId], slow: &mut BTreeSet<NodeId>) {
         let from = self.env.node();
         for to in others {
-            let round_trip = self.round_trip(*to, Lane::Control).unwrap_or_default();
+            // After a start there are few pings, and a busy process delays them.
+            let pinged = self.round_trip(*to, Lane::Control).unwrap_or_default();
+            let round_trip = pinged.min(self.transport.round_trip(*to));
             let round_trip_ms = round_trip.as_millis();
             match self.slow_link_remedy(round_trip) {
                 Some(remedy) if slow.insert(*to) => {

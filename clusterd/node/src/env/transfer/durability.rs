@@ -1,0 +1,187 @@
+//! Copies new parts to other nodes before they are committed.
+//!
+//! The writer asks only as many nodes as a commit needs, so that its link carries no further copies
+//! meanwhile. If one of them is late ([`super::speeds`]), it also asks a substitute, and cancels the
+//! copies that are still running when the part is durable.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::{FuturesUnordered, StreamExt};
+use host::BoxFuture;
+use parts::{Part, Result};
+use protocol::Lane;
+use protocol::part_files::PartCall;
+use repr::{NodeId, SqlError, SqlState};
+use state::command::Holders;
+use state::{NodeStatus, State};
+
+use super::call;
+use crate::env::Env;
+
+const RETRY_AFTER: Duration = Duration::from_millis(200);
+/// If the writer's own link is the slow one, each substitute only takes a share of it.
+const SUBSTITUTES_MAX: u32 = 2;
+
+/// Copies parts that this node has written until they are as durable as a log entry, and adds the
+/// copies to `holders`.
+pub fn replicate<'a>(
+    env: &'a Env,
+    parts: Vec<Arc<Part>>,
+    holders: &'a mut Holders,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        for part in parts {
+            let nodes = holders
+                .entry(part.id)
+                .or_insert_with(|| [env.node()].into());
+            let mut deadline = None;
+            while let Err(error) = replicate_once(env, &part, nodes).await {
+                let now = env.host.clock.now();
+                if error.kind().is_no_space() || now > *deadline.get_or_insert(now + env.patience())
+                {
+                    return Err(error);
+                }
+                env.host.clock.sleep(RETRY_AFTER).await;
+            }
+        }
+        Ok(())
+    })
+}
+
+async fn replicate_once(env: &Env, part: &Arc<Part>, holders: &mut BTreeSet<NodeId>) -> Result<()> {
+    let (copies, others) = {
+        let state = env.storage.view();
+        holders.retain(|node| state.members().counts_as_holder(*node));
+        let mut others = Vec::from_iter(state.members().active_core_nodes());
+        others.retain(|node| *node != env.node() && !holders.contains(node));
+        others.sort_by_key(|node| {
+            (
+                env.is_silent(*node),
+                state.full_nodes().contains_key(node),
+                part.id.hash_with(node.0),
+            )
+        });
+        (state.members().durable_copies(), others)
+    };
+    // The environment survives the loss of every node but its only voter.
+    if let Some(voter) = env
+        .leader()
+        .filter(|voter| copies == 1 && !holders.contains(voter))
+    {
+        call(env, voter, Lane::Bulk, &PartCall::Store(Arc::clone(part))).await?;
+        holders.insert(voter);
+    }
+    // DROP NODE may remove a draining node at any moment, so one copy has to be on an active one.
+    let is_draining = |node: &NodeId| {
+        let state = env.storage.view();
+        state
+            .members()
+            .nodes()
+            .get(node)
+            .is_some_and(|node| node.status == NodeStatus::Draining)
+    };
+    let copies = copies.max(holders.iter().filter(|node| is_draining(node)).count() + 1);
+    copy_until_durable(env, part, holders, others, copies).await
+}
+
+/// Asks nodes of `others` until the part has this many holders, in enough zones.
+async fn copy_until_durable(
+    env: &Env,
+    part: &Arc<Part>,
+    holders: &mut BTreeSet<NodeId>,
+    mut others: Vec<NodeId>,
+    copies: usize,
+) -> Result<()> {
+    let (clock, speeds) = (&*env.host.clock, &env.copy_speeds);
+    let store = &PartCall::Store(Arc::clone(part));
+    let mut failure = SqlError::new(SqlState::CANNOT_CONNECT_NOW, "too few nodes can store rows");
+    let (mut answers, mut asked_at) = (FuturesUnordered::new(), BTreeMap::new());
+    let (began, mut substitutes) = (clock.now(), 0);
+    let late_after = env.with_round_trips(speeds.late_after(part.bytes));
+    while let Some(ranked) = candidates(env, holders, asked_at.keys(), &others, copies) {
+        let missing = copies.saturating_sub(holders.len()).max(1);
+        for node in ranked {
+            let is_fit =
+                !env.is_silent(node) && !env.storage.view().full_nodes().contains_key(&node);
+            if asked_at.len() >= missing + if is_fit { substitutes as usize } else { 0 } {
+                break;
+            }
+            others.retain(|other| *other != node);
+            asked_at.insert(node, clock.now());
+            answers.push(async move { (node, call(env, node, Lane::Bulk, store).await) });
+        }
+        let late_at = began + late_after * (substitutes + 1);
+        let answered = tokio::select! {
+            biased;
+            answered = answers.next() => answered,
+            () = clock.sleep_until(late_at), if substitutes < SUBSTITUTES_MAX => {
+                substitutes += 1;
+                continue;
+            }
+        };
+        let Some((node, answer)) = answered else {
+            return Err(failure);
+        };
+        let asked = asked_at.remove(&node).expect("an answer has its request");
+        if let Err(error) = answer {
+            failure = error;
+            continue;
+        }
+        holders.insert(node);
+        speeds.note_copy(part.bytes, clock.now().since(asked));
+        for (slow, _) in asked_at
+            .iter()
+            .filter(|(_, at)| asked.since(**at) > late_after / 2)
+        {
+            speeds.note_overtaken(*slow, clock.now());
+        }
+    }
+    Ok(())
+}
+
+/// The nodes of `others` in the order in which to ask them, away from the zones of the holders and
+/// of the nodes that are `copying`. `None` if the part is durable.
+fn candidates<'a>(
+    env: &Env,
+    holders: &'a BTreeSet<NodeId>,
+    copying: impl Iterator<Item = &'a NodeId>,
+    others: &'a [NodeId],
+    copies: usize,
+) -> Option<Vec<NodeId>> {
+    let (state, now) = (env.storage.view(), env.host.clock.now());
+    let zones = state.members().zones();
+    let mut ranked = Vec::from_iter(holders.iter().chain(copying).chain(others).copied());
+    zones.spread(&mut ranked, 1);
+    ranked.retain(|node| others.contains(node) && !holders.contains(node));
+    ranked.sort_by_cached_key(|node| {
+        (
+            env.is_silent(*node),
+            state.full_nodes().contains_key(node),
+            env.copy_speeds.is_slow(*node, now),
+        )
+    });
+    if holders.len() >= copies {
+        let zone = insufficient_zone(&state, holders)?;
+        ranked.retain(|node| zones.of(*node) != Some(zone));
+    }
+    Some(ranked)
+}
+
+/// The zone of all holders, if the part has to wait for a copy in another one. With three zones a
+/// log entry needs two, so the wait costs no availability as long as two others have room.
+fn insufficient_zone<'a>(state: &'a State, holders: &BTreeSet<NodeId>) -> Option<&'a str> {
+    let zones = state.members().zones();
+    let zone = zones.of(*holders.first()?)?;
+    let takers = state.members().active_core_nodes().filter(|node| {
+        !state.full_nodes().contains_key(node) && !state.copy_policy().absent.contains(node)
+    });
+    let other_zones = zones
+        .group(takers)
+        .into_keys()
+        .flatten()
+        .filter(|other| *other != zone);
+    let is_confined = holders.iter().all(|node| zones.of(*node) == Some(zone));
+    (is_confined && other_zones.count() >= 2).then_some(zone)
+}
