@@ -30,7 +30,7 @@ const MARKERS: [&str; 11] = [
     "jwks.json",
 ];
 /// Extensions of files with keys or certificates.
-const EXTENSIONS: [&str; 7] = ["cer", "crt", "der", "json", "jwk", "pem", "pub"];
+const EXTENSIONS: [&str; 8] = ["cer", "crt", "der", "json", "jwk", "jwks", "pem", "pub"];
 
 /// Whether the value is or contains a certificate, a public key, a JSON object, a URL or the name of
 /// a key file.
@@ -78,11 +78,13 @@ fn is_location(text: &str) -> bool {
         .is_some_and(|(scheme, _)| is_made_of(scheme, "+"));
     let has_host = text
         .split_once('/')
-        .is_some_and(|(host, path)| is_host(host) && is_made_of(path, "/.-_"));
+        .is_some_and(|(host, path)| is_host(host) && is_made_of(path, "/.-_?=&%@~:"));
     let has_extension = text
         .rsplit_once('.')
         .is_some_and(|(_, end)| EXTENSIONS.contains(&end));
-    has_scheme || has_host || has_extension
+    // A passphrase may end with this word.
+    let is_key_path = text.contains('/') && text.ends_with(".key");
+    has_scheme || has_host || has_extension || is_key_path
 }
 
 /// Certificates, their chains and requests, and keys are all a SEQUENCE of a few known types.
@@ -223,6 +225,8 @@ mod tests {
                 "192.0.2.7:8443/realms/main/protocol/openid-connect/certs",
                 true,
             ),
+            ("login.example.com/x509/tokens@example.com?appid=7", true),
+            ("/var/www/app/storage/oauth-public.key", true),
             ("s3://company-public-keys/auth/signing", true),
             ("/etc/ssl/certs/identity-provider-public.pem\n", true),
             ("correct.horse.battery.staple.and.more.words", false),
