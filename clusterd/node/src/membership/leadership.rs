@@ -7,7 +7,8 @@
 //!
 //! A leader's own traffic can lengthen its round trips, and that would move with the leadership. So
 //! the minute doubles with each hand-over after which the node's own round trip to a majority has
-//! halved. Without that halving, no cycle of nodes can each be twice as fast as the one before.
+//! halved. Without that halving, no cycle of nodes can each be twice as fast as the one before. A
+//! successor may also lose the leadership again and again, so frequent hand-overs count too.
 
 use crate::env::Env;
 use crate::lead::Clusters;
@@ -26,6 +27,8 @@ use std::time::Duration;
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 const BETTER_FOR: Duration = Duration::from_secs(60);
 const DOUBLINGS_MAX: u32 = 7;
+/// So many hand-overs of a day may be due to ordinary elections.
+const ORDINARY_HANDOVERS: usize = 4;
 /// Hand-overs that are older than this do not lengthen the wait.
 const REMEMBERED_FOR: Duration = Duration::from_secs(24 * 3600);
 /// A smaller gain may be no more than the load on the leader, which would move with the leadership.
@@ -114,27 +117,29 @@ impl PastHandovers {
             }));
     }
 
-    /// Finds the needless hand-overs, and forgets the others after a minute.
+    /// Finds the needless hand-overs, and forgets old ones.
     fn review(&mut self, own: &LeaderFitness, now: Instant) {
-        self.0.retain_mut(|past| {
+        self.0.retain(|past| now.since(past.at) < REMEMBERED_FOR);
+        for past in self
+            .0
+            .iter_mut()
+            .filter(|past| now.since(past.at) <= BETTER_FOR)
+        {
             let current = majority_us(&past.voters, own);
             past.was_needless |= current.is_some_and(|us| 2 * us < past.majority_us);
-            let kept_for = if past.was_needless {
-                REMEMBERED_FOR
-            } else {
-                BETTER_FOR
-            };
-            now.since(past.at) < kept_for
-        });
+        }
     }
 
     /// For how long a voter has to be closer before the next hand-over.
     fn wait(&self, cluster: Option<ClusterId>) -> Duration {
-        let needless = self
+        let of_group = self
             .0
             .iter()
-            .filter(|past| past.cluster == cluster && past.was_needless);
-        BETTER_FOR * (1 << DOUBLINGS_MAX.min(needless.count() as u32))
+            .filter(|past| past.cluster == cluster)
+            .enumerate();
+        let doublings =
+            of_group.filter(|(earlier, past)| past.was_needless || *earlier >= ORDINARY_HANDOVERS);
+        BETTER_FOR * (1 << DOUBLINGS_MAX.min(doublings.count() as u32))
     }
 }
 
@@ -303,6 +308,15 @@ mod tests {
         for (minutes, ms) in [(0, 140), (1, 140), (2, 1)] {
             past.review(&at_ms(ms), now + minutes * BETTER_FOR);
             assert_eq!(past.wait(None), BETTER_FOR);
+        }
+    }
+
+    #[test]
+    fn handovers_that_do_not_last_become_rare() {
+        let mut past = PastHandovers::default();
+        for minutes in [1, 1, 1, 1, 1, 2, 4, 8] {
+            assert_eq!(past.wait(None).as_secs(), 60 * minutes);
+            past.note(None, &[1, 2, 3].into(), &at_ms(150), Instant::default());
         }
     }
 
