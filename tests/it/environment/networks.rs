@@ -172,8 +172,7 @@ fn a_leader_whose_disk_hangs_hands_over_and_is_not_ready() {
         .await;
         until("the node refuses writes, and names its disk", async || {
             let refused = sql[leader]
-                .client()
-                .batch_execute(&insert(1, 1, 1))
+                .run(&insert(1, 1, 1))
                 .await
                 .expect_err("no commit");
             let refused = refused.as_db_error().expect("an error of the server");

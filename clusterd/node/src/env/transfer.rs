@@ -165,12 +165,38 @@ pub(crate) async fn fetch(env: &Env, part: &Arc<Part>) -> Result<()> {
 
 async fn copy_from(env: &Env, node: NodeId, part: &Arc<Part>) -> Result<()> {
     let (files, wanted) = (Arc::clone(&env.files), Arc::clone(part));
-    let mut copy = disk_step(env, move || IncomingCopy::new(&files, &wanted)).await?;
+    let mut copy = disk_step(env, move || {
+        Ok(CancellableCopy(Some(IncomingCopy::new(&files, &wanted)?)))
+    })
+    .await?;
     let mut pieces = read_pieces(env, node, part);
     while let Some(bytes) = pieces.next().await.transpose()? {
-        copy = disk_step(env, move || copy.append(&bytes).map(|()| copy)).await?;
+        copy = disk_step(env, move || copy.append(&bytes)).await?;
     }
-    disk_step(env, move || copy.finish()).await
+    disk_step(env, move || copy.into_inner().finish()).await
+}
+
+/// A copy that a task may drop: deleting its file on a slow disk does not hold up other tasks.
+struct CancellableCopy(Option<IncomingCopy>);
+
+impl CancellableCopy {
+    fn append(self, bytes: &[u8]) -> Result<CancellableCopy> {
+        let mut copy = self.into_inner();
+        copy.append(bytes)?;
+        Ok(CancellableCopy(Some(copy)))
+    }
+
+    fn into_inner(mut self) -> IncomingCopy {
+        self.0.take().expect("the copy is taken only once")
+    }
+}
+
+impl Drop for CancellableCopy {
+    fn drop(&mut self) {
+        if let Some(copy) = self.0.take() {
+            host::block_in_place(|| drop(copy));
+        }
+    }
 }
 
 /// Like [`blocking`], but fails if the disk hangs, so that the writer of the part asks another node.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
-use host::BoxFuture;
+use host::{BoxFuture, Instant};
 use parts::{Part, Result};
 use protocol::Lane;
 use protocol::part_files::PartCall;
@@ -21,6 +21,8 @@ use super::call;
 use crate::env::Env;
 
 const RETRY_AFTER: Duration = Duration::from_millis(200);
+/// The time that a copy of any size may take for its syncs before it is late.
+const SYNCS_WITHIN: Duration = Duration::from_millis(500);
 /// If the writer's own link is the slow one, each substitute only takes a share of it.
 const SUBSTITUTES_MAX: u32 = 2;
 
@@ -56,10 +58,11 @@ async fn replicate_once(env: &Env, part: &Arc<Part>, holders: &mut BTreeSet<Node
         holders.retain(|node| state.members().counts_as_holder(*node));
         let mut others = Vec::from_iter(state.members().active_core_nodes());
         others.retain(|node| *node != env.node() && !holders.contains(node));
-        others.sort_by_key(|node| {
+        others.sort_by_cached_key(|node| {
             (
                 env.is_silent(*node),
                 state.full_nodes().contains_key(node),
+                env.copy_speeds.is_slow(*node, env.host.clock.now()),
                 part.id.hash_with(node.0),
             )
         });
@@ -99,13 +102,13 @@ async fn copy_until_durable(
     let mut failure = SqlError::new(SqlState::CANNOT_CONNECT_NOW, "too few nodes can store rows");
     let (mut answers, mut asked_at) = (FuturesUnordered::new(), BTreeMap::new());
     let (began, mut substitutes) = (clock.now(), 0);
-    let late_after = env.with_round_trips(speeds.late_after(part.bytes));
-    while let Some(ranked) = candidates(env, holders, asked_at.keys(), &others, copies) {
+    let overhead = env.with_round_trips(SYNCS_WITHIN);
+    let late_after = overhead + speeds.late_after(part.bytes);
+    while let Some(ranked) = candidates(env, holders, &asked_at, &others, copies) {
         let missing = copies.saturating_sub(holders.len()).max(1);
         for node in ranked {
-            let is_fit =
-                !env.is_silent(node) && !env.storage.view().full_nodes().contains_key(&node);
-            if asked_at.len() >= missing + if is_fit { substitutes as usize } else { 0 } {
+            let extra = if can_store(env, node) { substitutes } else { 0 };
+            if asked_at.len() >= missing + extra as usize {
                 break;
             }
             others.retain(|other| *other != node);
@@ -130,7 +133,10 @@ async fn copy_until_durable(
             continue;
         }
         holders.insert(node);
-        speeds.note_copy(part.bytes, clock.now().since(asked));
+        speeds.note_copy(
+            part.bytes,
+            clock.now().since(asked).saturating_sub(overhead),
+        );
         for (slow, _) in asked_at
             .iter()
             .filter(|(_, at)| asked.since(**at) > late_after / 2)
@@ -143,45 +149,56 @@ async fn copy_until_durable(
 
 /// The nodes of `others` in the order in which to ask them, away from the zones of the holders and
 /// of the nodes that are `copying`. `None` if the part is durable.
-fn candidates<'a>(
+fn candidates(
     env: &Env,
-    holders: &'a BTreeSet<NodeId>,
-    copying: impl Iterator<Item = &'a NodeId>,
-    others: &'a [NodeId],
+    holders: &BTreeSet<NodeId>,
+    copying: &BTreeMap<NodeId, Instant>,
+    others: &[NodeId],
     copies: usize,
 ) -> Option<Vec<NodeId>> {
-    let (state, now) = (env.storage.view(), env.host.clock.now());
+    let state = env.storage.view();
     let zones = state.members().zones();
-    let mut ranked = Vec::from_iter(holders.iter().chain(copying).chain(others).copied());
+    let mut ranked = Vec::from_iter(holders.iter().chain(copying.keys()).chain(others).copied());
     zones.spread(&mut ranked, 1);
-    ranked.retain(|node| others.contains(node) && !holders.contains(node));
-    ranked.sort_by_cached_key(|node| {
-        (
-            env.is_silent(*node),
-            state.full_nodes().contains_key(node),
-            env.copy_speeds.is_slow(*node, now),
-        )
-    });
-    if holders.len() >= copies {
-        let zone = insufficient_zone(&state, holders)?;
-        ranked.retain(|node| zones.of(*node) != Some(zone));
+    let zone = zone_of_all(&state, holders);
+    let is_outside = |node: &NodeId| zones.of(*node) != zone;
+    // However slow the other zones are, they get a copy if they can take one.
+    let can_leave_zone = copies > 1
+        && ranked
+            .iter()
+            .any(|node| is_outside(node) && can_store(env, *node));
+    let must_leave_zone =
+        zone.is_some_and(|zone| can_leave_zone || has_two_other_zones(&state, zone));
+    if holders.len() >= copies && !must_leave_zone {
+        return None;
     }
+    ranked.retain(|node| others.contains(node) && !holders.contains(node));
+    if must_leave_zone && holders.len() + 1 >= copies {
+        ranked.retain(is_outside);
+    }
+    ranked.sort_by_cached_key(|node| (env.is_silent(*node), state.full_nodes().contains_key(node)));
     Some(ranked)
 }
 
-/// The zone of all holders, if the part has to wait for a copy in another one. With three zones a
-/// log entry needs two, so the wait costs no availability as long as two others have room.
-fn insufficient_zone<'a>(state: &'a State, holders: &BTreeSet<NodeId>) -> Option<&'a str> {
+fn can_store(env: &Env, node: NodeId) -> bool {
+    !env.is_silent(node) && !env.storage.view().full_nodes().contains_key(&node)
+}
+
+fn zone_of_all<'a>(state: &'a State, holders: &BTreeSet<NodeId>) -> Option<&'a str> {
     let zones = state.members().zones();
     let zone = zones.of(*holders.first()?)?;
+    holders
+        .iter()
+        .all(|node| zones.of(*node) == Some(zone))
+        .then_some(zone)
+}
+
+/// Whether two further zones have room. Then a commit can insist on a copy outside of `zone` at no
+/// cost in availability, because with three zones a log entry needs two as well.
+fn has_two_other_zones(state: &State, zone: &str) -> bool {
     let takers = state.members().active_core_nodes().filter(|node| {
         !state.full_nodes().contains_key(node) && !state.copy_policy().absent.contains(node)
     });
-    let other_zones = zones
-        .group(takers)
-        .into_keys()
-        .flatten()
-        .filter(|other| *other != zone);
-    let is_confined = holders.iter().all(|node| zones.of(*node) == Some(zone));
-    (is_confined && other_zones.count() >= 2).then_some(zone)
+    let zones = state.members().zones().group(takers).into_keys().flatten();
+    zones.filter(|other| *other != zone).count() >= 2
 }

@@ -1,6 +1,7 @@
 //! The speed at which other nodes have copied this node's parts.
 //!
-//! A copy is late only in comparison with the last one, so none is where all links are equally slow.
+//! A large copy is late only in comparison with the last one, so equally slow links cause no
+//! substitutes. All times exclude an allowance for round trips and syncs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,8 +10,6 @@ use host::Instant;
 use parking_lot::Mutex;
 use repr::NodeId;
 
-/// The time for the syncs of a copy, whatever its size.
-const LATE_AFTER_MIN: Duration = Duration::from_millis(500);
 /// A copy at this rate is never late: 25 MB/s.
 const NANOS_PER_BYTE_MIN: u64 = 40;
 /// A copy is late if it takes this many times as long for each byte as the last one.
@@ -21,19 +20,19 @@ const MEASURED_BYTES_MIN: u64 = 256 << 10;
 const SLOW_FOR: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
-pub(crate) struct CopySpeeds(Mutex<Measurements>);
+pub(crate) struct CopySpeeds(Mutex<MeasuredSpeeds>);
 
 #[derive(Default)]
-struct Measurements {
+struct MeasuredSpeeds {
     nanos_per_byte: u64,
     slow_until: BTreeMap<NodeId, Instant>,
 }
 
 impl CopySpeeds {
-    /// The time after which a copy of this size is late, apart from round trips.
+    /// The time after which a copy of this size is late.
     pub(super) fn late_after(&self, bytes: u64) -> Duration {
         let nanos_per_byte = NANOS_PER_BYTE_MIN.max(LATE_FACTOR * self.0.lock().nanos_per_byte);
-        LATE_AFTER_MIN + Duration::from_nanos(bytes.saturating_mul(nanos_per_byte))
+        Duration::from_nanos(bytes.saturating_mul(nanos_per_byte))
     }
 
     pub(super) fn note_copy(&self, bytes: u64, took: Duration) {
