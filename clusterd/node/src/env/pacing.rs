@@ -17,7 +17,7 @@ const ROUND_TRIP_MIN: Duration = Duration::from_millis(4);
 
 impl Env {
     /// The round trip of ENV's group, if it is long enough for requests to overlap.
-    pub(super) fn long_round_trip(&self) -> Option<Duration> {
+    pub fn long_round_trip(&self) -> Option<Duration> {
         Some(self.group.round_trip()).filter(|round_trip| *round_trip >= ROUND_TRIP_MIN)
     }
 }

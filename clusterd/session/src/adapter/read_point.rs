@@ -139,8 +139,14 @@ impl ReadPoints {
                 biased;
                 Some(()) = rounds.next() => {}
                 () = self.arrived.notified(), if may_begin => {
-                    pacer.note_sent(&self.env);
-                    rounds.push(self.round(&kept));
+                    if rounds.is_empty() && self.env.long_round_trip().is_none() {
+                        // The set wakes its task once more after each poll, which can cost a
+                        // switch of threads.
+                        self.round(&kept).await;
+                    } else {
+                        pacer.note_sent(&self.env);
+                        rounds.push(self.round(&kept));
+                    }
                 }
                 () = host::after(&*self.env.host().clock, delay), if !may_begin => {}
             }
