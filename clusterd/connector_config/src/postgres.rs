@@ -93,9 +93,10 @@ fn tables(catalog: &Catalog, source: GlobalId) -> BTreeMap<GlobalId, Table> {
 /// The upstream table, and the revisions of its columns if they were stored.
 pub fn parts(origin: &TableOrigin) -> Option<(&PostgresTable, &[PostgresRevision])> {
     match origin {
-        TableOrigin::Postgres(table) => Some((table, &[])),
+        TableOrigin::Postgres(table) | TableOrigin::TrackedPostgres(table, _) => Some((table, &[])),
         TableOrigin::PostgresWithRevisions(table, revisions) => Some((table, revisions)),
         TableOrigin::MySql(_)
+        | TableOrigin::TrackedMySql(..)
         | TableOrigin::Topic(_)
         | TableOrigin::Errors
         | TableOrigin::Generated(_) => None,

@@ -12,6 +12,7 @@ mod feed;
 mod loads;
 mod order;
 mod report;
+mod table_rows;
 mod target;
 
 use catalog::external::External;

@@ -6,6 +6,7 @@
 //! of the table, and of every table that a changed foreign key refers to.
 
 use super::source::UpstreamTable;
+use super::source::tracking::SourceSettings;
 use imbl::{OrdMap, OrdSet};
 use plan::ComputedIndex;
 use repr::GlobalId;
@@ -77,6 +78,8 @@ pub enum Attribute {
     ArrangedOnDemand,
     /// The rows of a table or a webhook expire. From feature level 3 on.
     Ttl(Ttl),
+    /// The settings of a source that has tables. From feature level 4 on.
+    Source(Box<SourceSettings>),
 }
 
 /// A row is deleted so long after the time in its column.
@@ -275,6 +278,17 @@ impl Rule {
         Some(upstream)
     }
 
+    pub fn as_source_settings(&self) -> Option<&SourceSettings> {
+        let Rule::Declared(DeclaredAttribute {
+            with: Attribute::Source(settings),
+            ..
+        }) = self
+        else {
+            return None;
+        };
+        Some(settings)
+    }
+
     pub fn as_foreign_key(&self) -> Option<&ForeignKey> {
         match self {
             Rule::ForeignKey(key) => Some(key),
@@ -325,6 +339,10 @@ impl Rules {
     /// Where the rows of a table come from, if a source writes it.
     pub fn upstream_of(&self, table: GlobalId) -> Option<&UpstreamTable> {
         self.of(table).iter().find_map(Rule::as_upstream)
+    }
+
+    pub fn settings_of(&self, source: GlobalId) -> Option<&SourceSettings> {
+        self.of(source).iter().find_map(Rule::as_source_settings)
     }
 
     pub fn ttl_of(&self, table: GlobalId) -> Option<Ttl> {

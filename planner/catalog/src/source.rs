@@ -1,10 +1,13 @@
 //! Sources, and the tables that they write.
 
+pub mod tracking;
+
 use super::Column;
 use super::topic::{Decoding, Envelope, Start};
 use super::webhook::Webhook;
 use repr::{ClusterId, GlobalId, ShardId};
 use serde::{Deserialize, Serialize};
+use tracking::{MySqlTracking, PostgresTracking};
 
 /// A source writes to its own shard, at timestamps assigned by ENV, like any other write.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -110,6 +113,9 @@ pub enum TableOrigin {
     Generated(String),
     /// With a revision for each column. Used from feature level 2 on.
     PostgresWithRevisions(PostgresTable, Vec<PostgresRevision>),
+    /// These two are used from feature level 4 on. A column that was dropped has an empty name.
+    TrackedPostgres(PostgresTable, Box<PostgresTracking>),
+    TrackedMySql(MySqlTable, MySqlTracking),
 }
 
 impl TableOrigin {
@@ -121,7 +127,21 @@ impl TableOrigin {
             TableOrigin::Postgres(_)
             | TableOrigin::MySql(_)
             | TableOrigin::Generated(_)
-            | TableOrigin::PostgresWithRevisions(..) => false,
+            | TableOrigin::PostgresWithRevisions(..)
+            | TableOrigin::TrackedPostgres(..)
+            | TableOrigin::TrackedMySql(..) => false,
+        }
+    }
+
+    /// The schema and the name of a database's table.
+    pub fn reference(&self) -> Option<(&str, &str)> {
+        match self {
+            TableOrigin::Postgres(PostgresTable { schema, name, .. })
+            | TableOrigin::PostgresWithRevisions(PostgresTable { schema, name, .. }, _)
+            | TableOrigin::TrackedPostgres(PostgresTable { schema, name, .. }, _)
+            | TableOrigin::MySql(MySqlTable { schema, name, .. })
+            | TableOrigin::TrackedMySql(MySqlTable { schema, name, .. }, _) => Some((schema, name)),
+            TableOrigin::Topic(_) | TableOrigin::Errors | TableOrigin::Generated(_) => None,
         }
     }
 }

@@ -247,6 +247,29 @@ impl SqlType {
         }
     }
 
+    /// Whether every value of this type is one of `new`, and is stored in the same way.
+    pub fn widens_to(&self, new: &SqlType) -> bool {
+        fn no_shorter<T: PartialOrd + Copy>(old: &Option<T>, new: &Option<T>) -> bool {
+            match (old, new) {
+                (_, None) => true,
+                (None, Some(_)) => false,
+                (Some(old), Some(new)) => old <= new,
+            }
+        }
+        match (self, new) {
+            (SqlType::Varchar(_) | SqlType::Text, SqlType::Text) => true,
+            (SqlType::Text, SqlType::Varchar(new)) => new.is_none(),
+            (SqlType::Varchar(old), SqlType::Varchar(new)) => no_shorter(old, new),
+            (SqlType::Numeric(_), SqlType::Numeric(None)) => true,
+            (SqlType::Numeric(Some(old)), SqlType::Numeric(Some(new))) => {
+                old.scale == new.scale && old.precision <= new.precision
+            }
+            (SqlType::Timestamp(old), SqlType::Timestamp(new))
+            | (SqlType::TimestampTz(old), SqlType::TimestampTz(new)) => no_shorter(old, new),
+            (old, new) => old == new,
+        }
+    }
+
     /// Whether the two are the same type up to the modifier.
     pub fn same_base(&self, other: &SqlType) -> bool {
         match (self, other) {

@@ -26,6 +26,7 @@
 
 pub mod audit;
 pub mod command;
+pub mod completeness;
 pub mod keys;
 pub mod lock;
 mod new_keys;

@@ -4,6 +4,7 @@
 //! This is a stored format. Columns keep their places.
 
 use crate::State;
+use crate::completeness::Gaps;
 use catalog::progress::COLUMNS;
 use repr::{Datum, GlobalId, PgTimestamp, Row, RowRef, ShardId, Timestamp};
 use std::collections::BTreeMap;
@@ -35,13 +36,18 @@ pub struct SourceProgress {
     pub behind_since: Option<PgTimestamp>,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct TableProgress {
     /// The `copy` of its [`catalog::source::UpstreamTable`] that this is about.
     pub copy: u64,
     /// Why it was given up. Without an error it has the rows of the source's position.
     pub error: Option<String>,
     pub hint: Option<String>,
+    /// The error is about the table's definition, so the table is copied as soon as that fits. From
+    /// feature level 4 on.
+    pub is_blocked: bool,
+    /// Stored in the column `position`.
+    pub gaps: Gaps,
 }
 
 fn number(n: u64) -> Datum<'static> {
@@ -89,7 +95,13 @@ impl Progress {
         let (error, hint) = (text(3), text(4));
         if let Datum::Oid(table) = row.column(0) {
             let copy = number(1);
-            let progress = TableProgress { copy, error, hint };
+            let progress = TableProgress {
+                copy,
+                error,
+                hint,
+                is_blocked: row.column(2) == Datum::String("blocked"),
+                gaps: Gaps::parse(&text(5).unwrap_or_default()),
+            };
             self.tables.insert(GlobalId(table.into()), progress);
             return;
         }
@@ -147,14 +159,27 @@ impl SourceProgress {
 
 impl TableProgress {
     pub fn to_row(&self, table: GlobalId) -> Row {
-        let TableProgress { copy, error, hint } = self;
-        let status = if error.is_some() { "failed" } else { "copied" };
+        let TableProgress {
+            copy,
+            error,
+            hint,
+            is_blocked,
+            gaps,
+        } = self;
+        let status = match error {
+            Some(_) if *is_blocked => "blocked",
+            Some(_) => "failed",
+            None if gaps.is_open() => "copying",
+            None => "copied",
+        };
+        let gaps = Some(gaps.to_string()).filter(|gaps| !gaps.is_empty());
         let mut datums = vec![
             Datum::Oid(table.oid()),
             number(*copy),
             Datum::String(status),
             text(error),
             text(hint),
+            text(&gaps),
         ];
         datums.resize(COLUMNS.len(), Datum::Null);
         Row::pack_slice(&datums)
@@ -183,7 +208,7 @@ mod tests {
         let table = TableProgress {
             copy: 2,
             error: Some("e".to_owned()),
-            hint: None,
+            ..TableProgress::default()
         };
         let (null, text, int) = (Datum::Null, Datum::String, Datum::Int64);
         let mut first = vec![null, null];

@@ -10,6 +10,7 @@
 use super::RunnerSpec;
 use super::loads::Loads;
 use super::report::status_name;
+use super::table_rows::TableRows;
 use catalog::Item;
 use catalog::session::Session;
 use connect::{Claim, Failure, State as Stage, Status, TableChanges, TableId, Target, TargetError};
@@ -57,7 +58,7 @@ struct RunnerState {
     is_claimed: bool,
     /// The rows of the source.
     progress: Progress,
-    /// As far as the runner knows, `progress` was not written after this time.
+    /// The time of the last commit of `progress`, as far as the runner knows.
     since: Timestamp,
     /// The sequence number of the runner's last token.
     seq: u64,
@@ -137,7 +138,7 @@ fn committed(outcome: Outcome) -> Result<Timestamp, TargetError> {
     })
 }
 
-fn cut(mut text: String) -> String {
+pub(super) fn cut(mut text: String) -> String {
     text.truncate(text.floor_char_boundary(ERROR_BYTES_MAX));
     text
 }
@@ -333,6 +334,13 @@ impl Tables {
             staged,
         } = step;
         let row = self.row(position);
+        let is_unsettled = |table: &TableProgress| table.gaps.is_unsettled();
+        let tables = tables.or_else(|| {
+            let mut tables = known.progress.tables.values();
+            tables
+                .any(is_unsettled)
+                .then(|| self.table_rows(known).finish())
+        });
         let mut updates: Vec<(Row, Diff)> = vec![(row.to_row(), 1)];
         updates.extend(known.progress.source.iter().map(|old| (old.to_row(), -1)));
         if let Some(tables) = &tables {
@@ -368,24 +376,10 @@ impl Tables {
         Ok(())
     }
 
-    /// The progress of the source's tables, with `ids` marked as copied or failed.
-    fn marked(
-        &self,
-        known: &RunnerState,
-        ids: &[TableId],
-        why: Option<&Failure>,
-    ) -> BTreeMap<GlobalId, TableProgress> {
-        let mark = |id: &TableId| {
-            let progress = TableProgress {
-                copy: self.copies[id],
-                error: why.map(|why| cut(why.message.clone())),
-                hint: why.and_then(|why| why.hint.clone()),
-            };
-            (*id, progress)
-        };
-        let mut tables = known.progress.tables.clone();
-        tables.extend(ids.iter().map(mark));
-        tables
+    /// The rows of the source's tables, for the next commit.
+    fn table_rows(&self, known: &RunnerState) -> TableRows<'_> {
+        let level = self.adapter.env.storage().view().catalog().level;
+        TableRows::new(&known.progress, &self.copies, known.since, level)
     }
 
     /// Ends the sessions of a runner on another node. If that node is dead, the runner's staged
@@ -452,7 +446,10 @@ impl Target for Tables {
                 return Err(TargetError::Deposed);
             }
             known.progress = Progress::read(&state, self.shard);
-            known.since = state.last_ts();
+            known.since = state
+                .shard(self.shard)
+                .ok_or(TargetError::Deposed)?
+                .last_write();
             drop(state);
             let earlier = known.progress.source.as_ref();
             let earlier = earlier.and_then(|source| RunnerId::parse(&source.runner));
@@ -466,21 +463,8 @@ impl Target for Tables {
                     self.end_sessions(earlier).await;
                 }
             }
-            // Tables that were dropped, or are to be copied anew, lose their rows in the source.
-            let mut tables = known.progress.tables.clone();
-            tables.retain(|id, table| self.copies.get(id) == Some(&table.copy));
-            let with_error = |has_it: bool| {
-                let tables = tables
-                    .iter()
-                    .filter(|(_, table)| table.error.is_some() == has_it);
-                tables.map(|(id, _)| *id).collect()
-            };
             let mut step = known.step();
-            let claim = Claim {
-                position: step.position.clone(),
-                copied: with_error(false),
-                failed: with_error(true),
-            };
+            let (tables, claim) = self.table_rows(&known).claimed(step.position.clone());
             step.tables = Some(tables);
             self.send(&mut known, step).await?;
             known.is_claimed = true;
@@ -572,7 +556,7 @@ impl Target for Tables {
             let mut known = self.known.lock().await;
             let step = Step {
                 position: Some(position),
-                tables: (!copied.is_empty()).then(|| self.marked(&known, &copied, None)),
+                tables: (!copied.is_empty()).then(|| self.table_rows(&known).copied(&copied)),
                 writes,
                 loads,
                 staged: known.staged,
@@ -591,7 +575,7 @@ impl Target for Tables {
         Box::pin(async move {
             let mut known = self.known.lock().await;
             let step = Step {
-                tables: Some(self.marked(&known, tables, Some(why))),
+                tables: Some(self.table_rows(&known).failed(tables, why)),
                 ..known.step()
             };
             self.send(&mut known, step).await?;

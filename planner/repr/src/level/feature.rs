@@ -191,5 +191,9 @@ features! {
         LeaderHandover,
         /// ENV's state has the zone of each node.
         Zones,
+        /// Sources follow upstream migrations, and record when their tables are incomplete.
+        UpstreamMigrations,
+        /// The options of sinks that release 0.4.0 lacks, and SET FROM for all sinks.
+        SinkOptions,
     }
 }

@@ -386,6 +386,7 @@ pub fn index_form(rules: &[Rule], index: GlobalId) -> IndexForm<'_> {
             Attribute::Collation(_)
             | Attribute::Upstream(_)
             | Attribute::Ttl(_)
+            | Attribute::Source(_)
             | Attribute::Computed(_)
             | Attribute::ArrangedOnDemand => {}
         }

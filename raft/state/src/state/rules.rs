@@ -19,10 +19,10 @@ impl State {
         ids: &mut Ids,
     ) -> Result<(), Outcome> {
         let before = &self.catalog.rules;
-        // Other relations only have rules of their indexes, and webhooks a TTL.
-        let fits_others = rules
-            .iter()
-            .all(|rule| rule.index().is_some() || rule.as_ttl().is_some());
+        // Other relations only have rules of their indexes, webhooks a TTL, and sources their settings.
+        let fits_others = rules.iter().all(|rule| {
+            rule.index().is_some() || rule.as_ttl().is_some() || rule.as_source_settings().is_some()
+        });
         if self.table(table).is_none() && !(fits_others && self.catalog.item(table).is_some()) {
             return Err(Outcome::CatalogMoved);
         }

@@ -4,7 +4,7 @@ use crate::statement::connector::external::qualified;
 use crate::statement::create_sql;
 use crate::statement::ddl::taken::free_name;
 use catalog::rules::{Attribute, DeclaredAttribute, Part, Rule};
-use catalog::source::{MySqlTable, PostgresTable, TableOrigin, UpstreamTable};
+use catalog::source::{TableOrigin, UpstreamTable};
 use catalog::{Catalog, Column, Item, ItemKind, KeyConstraint, KeyConstraintKind, Table};
 use repr::{GlobalId, RoleId, SchemaId, ShardId};
 use std::collections::BTreeSet;
@@ -77,14 +77,12 @@ impl NewTable {
 pub(crate) fn from_source_sql(catalog: &Catalog, table: &Item) -> Option<String> {
     let upstream = catalog.rules.upstream_of(table.id)?;
     let source = catalog.item(upstream.source)?;
-    let reference = match &upstream.origin {
-        TableOrigin::Postgres(PostgresTable { schema, name, .. })
-        | TableOrigin::PostgresWithRevisions(PostgresTable { schema, name, .. }, _)
-        | TableOrigin::MySql(MySqlTable { schema, name, .. }) => {
-            format!(" (REFERENCE {}.{})", quote(schema), quote(name))
-        }
-        TableOrigin::Generated(name) => format!(" (REFERENCE {})", quote(name)),
-        TableOrigin::Topic(_) | TableOrigin::Errors => String::new(),
+    let reference = if let Some((schema, name)) = upstream.origin.reference() {
+        format!(" (REFERENCE {}.{})", quote(schema), quote(name))
+    } else if let TableOrigin::Generated(name) = &upstream.origin {
+        format!(" (REFERENCE {})", quote(name))
+    } else {
+        String::new()
     };
     let source = qualified(catalog, source.schema, &source.name);
     Some(format!(" FROM SOURCE {source}{reference}"))

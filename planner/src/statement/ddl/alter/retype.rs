@@ -64,7 +64,7 @@ pub(super) fn set_type(
     draft
         .rules
         .extend(domain.map(|domain| Rule::Domain { column: at, domain }));
-    if using.is_some() || domain.is_some() || !keeps_values(&old, &new) {
+    if using.is_some() || domain.is_some() || !old.widens_to(&new) {
         let new = DeclaredType {
             ty: new.clone(),
             domain,
@@ -221,7 +221,7 @@ fn retype_default(
     let expr = syntax::parse::parse_expr(&default.sql)?;
     let own = query::scalar(&planner, &expr, &Scope::default(), "DEFAULT expressions")?;
     let is_of_old_type = own.ty.without_typmod() == old.ty;
-    if is_of_old_type || is_number(&expr) || old.ty.same_base(ty) || keeps_values(&old.ty, ty) {
+    if is_of_old_type || is_number(&expr) || old.ty.same_base(ty) || old.ty.widens_to(ty) {
         return Ok(());
     }
     let sql = match expr {
@@ -295,27 +295,4 @@ impl Draft {
 
 fn is_integer(ty: &SqlType) -> bool {
     matches!(ty, SqlType::Int16 | SqlType::Int32 | SqlType::Int64)
-}
-
-/// Whether every value of a type is stored in the same way as one of the other.
-fn keeps_values(old: &SqlType, new: &SqlType) -> bool {
-    fn no_shorter<T: PartialOrd + Copy>(old: &Option<T>, new: &Option<T>) -> bool {
-        match (old, new) {
-            (_, None) => true,
-            (None, Some(_)) => false,
-            (Some(old), Some(new)) => old <= new,
-        }
-    }
-    match (old, new) {
-        (SqlType::Varchar(_) | SqlType::Text, SqlType::Text) => true,
-        (SqlType::Text, SqlType::Varchar(new)) => new.is_none(),
-        (SqlType::Varchar(old), SqlType::Varchar(new)) => no_shorter(old, new),
-        (SqlType::Numeric(_), SqlType::Numeric(None)) => true,
-        (SqlType::Numeric(Some(old)), SqlType::Numeric(Some(new))) => {
-            old.scale == new.scale && old.precision <= new.precision
-        }
-        (SqlType::Timestamp(old), SqlType::Timestamp(new))
-        | (SqlType::TimestampTz(old), SqlType::TimestampTz(new)) => no_shorter(old, new),
-        (old, new) => old == new,
-    }
 }
