@@ -51,6 +51,9 @@ pub struct RestoreArgs {
     /// ones.
     #[arg(long, conflicts_with = "secrets_key")]
     pub without_secrets: bool,
+    /// Let no sink write before ALTER SINK ... RESUME. Use it if the old environment still runs.
+    #[arg(long)]
+    pub pause_sinks: bool,
     #[command(flatten)]
     pub s3: S3Args,
 }
@@ -165,6 +168,9 @@ fn restore(host: Host, args: &RestoreArgs, mut source: Source<'_>) -> Result<()>
     let environment = dir.environment();
     let generation = dir.generation().number;
     let mut state = backup.for_new_environment(environment.0, generation, host.clock.wall_us());
+    if args.pause_sinks {
+        state.pause_sinks();
+    }
     let make = || {
         source.copy_parts(&host, &backup, dir.parts())?;
         if let Some(Secrets { key, values }) = secrets {
@@ -197,8 +203,31 @@ fn restore(host: Host, args: &RestoreArgs, mut source: Source<'_>) -> Result<()>
             );
         }
     }
+    print_sinks(&state);
     println!("To start it: clusterd --data-dir {}", data_dir.display());
     Ok(())
+}
+
+/// Says what each sink will do, since its target may still belong to the old environment.
+fn print_sinks(state: &State) {
+    for item in state.catalog().items.sources() {
+        let Some(sink) = item.sink() else { continue };
+        let action = if sink.is_mirror() {
+            "takes its table in PostgreSQL over"
+        } else if sink.as_of < state.last_ts() {
+            "goes on from its position in the backup"
+        } else if sink.options.has_snapshot {
+            "sends all rows again"
+        } else {
+            "sends only new changes"
+        };
+        let time = if sink.options.is_paused {
+            "after ALTER SINK ... RESUME"
+        } else {
+            "when the node starts"
+        };
+        println!("Sink \"{}\" {action} {time}.", item.name);
+    }
 }
 
 /// The values of all secrets, encrypted with the first key of the new environment.

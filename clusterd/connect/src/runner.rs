@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::{BoxFuture, Clock};
+use host::{BoxFuture, Clock, RealRng, Rng};
 
 use crate::{Claim, Failure, FailureKind, State, StatusSender, Target};
 
@@ -140,10 +140,11 @@ impl Default for Backoff {
 impl Backoff {
     /// Shows a failure and waits before the next attempt. Returns the failure if there is none.
     pub async fn wait(&mut self, run: Run<'_>, failure: Failure) -> Result<(), Failure> {
+        let pause = self.next_pause();
         let (state, pause) = match failure.kind {
-            FailureKind::Transient => (State::Stalled, self.pause),
-            FailureKind::RetryAfter(pause) => (State::Stalled, pause.max(self.pause)),
-            FailureKind::Full => (State::Paused, self.pause),
+            FailureKind::Transient => (State::Stalled, pause),
+            FailureKind::RetryAfter(least) => (State::Stalled, least + pause),
+            FailureKind::Full => (State::Paused, pause),
             FailureKind::Deposed
             | FailureKind::Final
             | FailureKind::Unsupported
@@ -152,12 +153,19 @@ impl Backoff {
         };
         show(run, state, &failure);
         run.clock.sleep(pause).await;
-        self.pause = (self.pause * 2).min(PAUSE_MAX);
         Ok(())
+    }
+
+    /// Takes up to half of the pause off at random, so that connectors which have failed together do
+    /// not return together.
+    fn next_pause(&mut self) -> Duration {
+        let pause = self.pause;
+        self.pause = (pause * 2).min(PAUSE_MAX);
+        pause - Duration::from_micros(RealRng.below(pause.as_micros() as u64 / 2))
     }
 }
 
-fn show(run: Run<'_>, state: State, failure: &Failure) {
+pub(crate) fn show(run: Run<'_>, state: State, failure: &Failure) {
     let now = run.clock.wall_us();
     run.status.send_modify(|status| {
         status.state = state;
@@ -166,4 +174,22 @@ fn show(run: Run<'_>, state: State, failure: &Failure) {
         status.errors += 1;
         status.behind_since_us = status.behind_since(now).or(Some(now));
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_grow_to_their_limit_and_differ() {
+        let mut backoff = Backoff::default();
+        let pauses = [(); 20].map(|()| backoff.next_pause());
+        assert!(pauses[0] <= PAUSE_MIN);
+        let late = &pauses[10..];
+        assert!(
+            late.iter()
+                .all(|pause| (PAUSE_MAX / 2..=PAUSE_MAX).contains(pause))
+        );
+        assert!(late.iter().any(|pause| *pause != late[0]));
+    }
 }

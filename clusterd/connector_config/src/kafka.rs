@@ -106,6 +106,7 @@ pub(super) fn sink(
         compression: sink.topic.compression.clone(),
         columns: sink.sent.clone(),
         encoding: sink.encoding.clone(),
+        has_portable_json: sink.options.has_portable_json,
         registry: any_registry(outside, sink.registry)?,
         feed,
     })

@@ -287,7 +287,7 @@ pub fn sink(
 }
 
 /// The name of a sink in other systems. It contains the id of the environment, so that a restored
-/// one does not fence the original.
+/// one is not taken for the original.
 pub fn sink_id(state: &State, sink: GlobalId) -> String {
     format!("clusterd-{:032x}-{}", state.environment(), sink.0)
 }

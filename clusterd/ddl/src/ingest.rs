@@ -8,6 +8,8 @@ mod kafka;
 mod mysql;
 pub(crate) mod postgres;
 
+use crate::commit_alone;
+use crate::replacement::build::wait_for_sinks;
 use catalog::external::External;
 use catalog::sink::SinkKind;
 use catalog::source::{Generator, TableOrigin};
@@ -22,6 +24,7 @@ use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::registry::CancelHandle;
 use session::statement::output::Output;
+use session::transaction::failure::Failure;
 use session::transaction::reads::Read;
 use state::command::CatalogOp;
 use std::sync::Arc;
@@ -115,7 +118,7 @@ pub(crate) async fn create_sink(
     attempt: &mut Attempt<'_>,
     item: &Item,
     point: &ReadPoint,
-) -> Result<Output> {
+) -> Result<Output, Failure> {
     let (outside, sink) = (
         attempt.adapter.upstream_context(attempt.txn.view(point).0),
         item.sink().ok_or_else(SqlError::conflict)?,
@@ -138,7 +141,7 @@ pub(crate) async fn create_sink(
         #[cfg(feature = "kafka")]
         SinkKind::Kafka => await_upstream(attempt.cancel, kafka::check_sink(outside, item)).await?,
         #[cfg(not(feature = "kafka"))]
-        SinkKind::Kafka => return Err(connector_config::not_built("Kafka")),
+        SinkKind::Kafka => return Err(connector_config::not_built("Kafka").into()),
     }
     let item = Arc::new(item.clone());
     let (op, tag) = if exists {
@@ -146,7 +149,17 @@ pub(crate) async fn create_sink(
     } else {
         (CatalogOp::CreateItem(item), "CREATE SINK")
     };
-    add_upstream_ops(attempt, vec![op], point, tag)
+    let output = add_upstream_ops(attempt, vec![op], point, tag)?;
+    if exists && !sink.is_mirror() {
+        // Once it has taken effect, the statement must not end with an error.
+        let _committing = attempt.cancel.commit();
+        if !commit_alone(attempt, vec![]).await? {
+            return Err(Failure::CatalogMoved);
+        }
+        attempt.txn.history_mut().give_up();
+        wait_for_sinks(attempt.adapter, attempt.last_commit()).await;
+    }
+    Ok(output)
 }
 
 /// Adds operations that depend on the answers of another system to the transaction.

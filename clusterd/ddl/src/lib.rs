@@ -124,7 +124,7 @@ async fn run_locked(
             retain_created(attempt, first, *for_us, ttl.as_ref(), point)?;
             Ok(output)
         }
-        DdlPlan::CreateSink(sink) => Ok(Box::pin(create_sink(attempt, sink, point)).await?),
+        DdlPlan::CreateSink(sink) => Box::pin(create_sink(attempt, sink, point)).await,
         DdlPlan::ReplaceMaterializedView(replace) => {
             Box::pin(replacement::replace(attempt, replace, point)).await
         }

@@ -9,7 +9,7 @@
 //! unchanged. If the plans are not those that were built, it builds again. So the statement takes
 //! effect as if it had run at the timestamp of the switch, whatever other DDL ran during the build.
 
-mod build;
+pub(crate) mod build;
 mod change;
 
 use crate::commit_alone;

@@ -17,8 +17,7 @@ mod target;
 
 use catalog::external::External;
 use catalog::session::Session;
-use catalog::sink::SinkKind;
-use catalog::{Item, ItemKind, Origin};
+use catalog::{Item, ItemKind, Origin, Sink};
 use connect::postgres::{Upstream, drop_slot};
 use connect::{Connector, Ended, State as Stage, Status, StatusSender, Target};
 use host::{Spawn, TaskHandle, TokioSpawn};
@@ -26,7 +25,7 @@ use node::env::RUNNER_SESSIONS_FROM;
 use order::Order;
 use report::Report;
 use repr::error::Result;
-use repr::{GlobalId, Level, Timestamp};
+use repr::{GlobalId, Level};
 use session::adapter::Adapter;
 use state::State;
 use std::collections::BTreeMap;
@@ -67,11 +66,11 @@ struct RunnerSpec {
     copies: BTreeMap<GlobalId, u64>,
     /// The connector's connections and their secrets.
     externals: Vec<Arc<External>>,
-    /// For a source whose position depends on it.
+    /// For a connector whose position depends on it.
     level: Option<Level>,
-    /// For a sink to PostgreSQL: its `as_of`, which SET FROM changes, and the sources that must not
-    /// follow its table.
-    mirror: Option<(Timestamp, Vec<GlobalId>)>,
+    sink: Option<Sink>,
+    /// For a sink to PostgreSQL: the sources that must not follow its table.
+    followers: Option<Vec<GlobalId>>,
 }
 
 impl RunnerSpec {
@@ -79,6 +78,10 @@ impl RunnerSpec {
     fn of(adapter: &Adapter, state: &State, item: &Item) -> Option<RunnerSpec> {
         let catalog = state.catalog();
         let order = order::order(adapter, item).filter(|_| item.has_progress())?;
+        let sink = item.sink();
+        if sink.is_some_and(|sink| sink.options.is_paused) {
+            return None;
+        }
         let tables = connector_config::tables(catalog, item.id).map(|(table, _)| &**table);
         let used = tables.chain([item]).flat_map(|item| &item.depends_on);
         let mut externals: Vec<_> = used
@@ -101,20 +104,19 @@ impl RunnerSpec {
             &item.kind,
             ItemKind::Source(source) if matches!(source.origin, Origin::Kafka(_))
         );
-        let mirror = item
-            .sink()
-            .filter(|sink| matches!(sink.kind(), SinkKind::Postgres(_)));
+        let is_mirror = sink.is_some_and(Sink::is_mirror);
         let followers = catalog
             .items
             .sources()
             .filter(|source| matches!(source.origin(), Some(Origin::Postgres(_))));
         Some(RunnerSpec {
-            mirror: mirror.map(|sink| (sink.as_of, followers.map(|source| source.id).collect())),
+            sink: sink.cloned(),
+            followers: is_mirror.then(|| followers.map(|source| source.id).collect()),
             order,
             name: format!("{}.{}.{}", database.name, schema.name, item.name),
             copies: connector_config::copies(catalog, item.id),
             externals,
-            level: is_kafka.then_some(catalog.level),
+            level: (is_kafka || sink.is_some()).then_some(catalog.level),
         })
     }
 }
@@ -276,7 +278,12 @@ fn connector(adapter: &Arc<Adapter>, state: &State, item: &Item) -> Result<Arc<d
         Some(sink) => connector_config::sink(
             outside,
             item,
-            Arc::new(feed::SinkFeed::new(adapter, item.id, sink.as_of)),
+            Arc::new(feed::SinkFeed::new(
+                adapter,
+                item.id,
+                sink,
+                state.catalog().level,
+            )),
         ),
         None => {
             let part = adapter.clusters.memory_limit_bytes() / TRANSACTION_PART;

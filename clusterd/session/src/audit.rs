@@ -167,6 +167,27 @@ impl Names<'_> {
         (is_new || !is_temporary).then_some((action, kind, name, details))
     }
 
+    /// The details of an ALTER SINK that changes which rows the other system gets.
+    fn sink_change(&self, old: &Item, new: &Item) -> Option<String> {
+        let (old, new) = (old.sink()?, new.sink()?);
+        let skipped = &new.options.skipped_change;
+        if old.options.skipped_change != *skipped {
+            Some(format!("skip change {}", skipped.as_ref()?))
+        } else if old.options.is_paused != new.options.is_paused {
+            Some(
+                if new.options.is_paused {
+                    "pause"
+                } else {
+                    "resume"
+                }
+                .to_owned(),
+            )
+        } else {
+            (old.from != new.from)
+                .then(|| format!("set from {}", self.subject(&Subject::Item(new.from)).1))
+        }
+    }
+
     fn subject(&self, on: &Subject) -> (&'static str, String) {
         let catalog = self.catalog;
         let unnamed = String::new;
@@ -293,7 +314,9 @@ impl Names<'_> {
                 let renamed = old.is_some_and(|old| old.name != new.name);
                 let details = match (renamed, old) {
                     (true, Some(old)) => format!("was {}", quote(&old.name)),
-                    (_, _) => none(),
+                    (_, _) => old
+                        .and_then(|old| self.sink_change(old, new))
+                        .unwrap_or_default(),
                 };
                 let deed = self.of_item("alter", new, details);
                 deed.into_iter().collect()

@@ -77,6 +77,7 @@ use repr::{SqlError, Timestamp};
 use restriction::Restriction;
 use scope::Scope;
 pub use spans::{KeyBounds, Span};
+pub use spill::consolidator::{ConsolidatedRows, Consolidator};
 pub use spill::{Spill, TempFile, TempFiles};
 use std::sync::Arc;
 use work::{Runner, Work};

@@ -7,11 +7,13 @@
 //! |---|---|---|
 //! | `spool` | keeps rows in their order | bindings, inputs of joins, the output of operators |
 //! | `sort` | external merge sort | ORDER BY, grouping, consolidation, top-k, windows |
+//! | `consolidator` | sorts rows and adds up their counts | callers that run no query |
 //! | `join` | Grace hash join | inner joins and anti-joins |
 //!
 //! Operators with a key sort by it, and then handle one key at a time. Unlike partitioning by
 //! hash, that needs no estimate of the size, and no second plan for skewed keys.
 
+pub(super) mod consolidator;
 pub(super) mod file;
 pub(super) mod join;
 pub(super) mod run;

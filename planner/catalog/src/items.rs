@@ -19,6 +19,8 @@ pub struct Items {
     /// The items with a dataflow.
     maintained: OrdSet<GlobalId>,
     sources: OrdSet<GlobalId>,
+    /// Pairs of a relation and a sink that had it before its last SET FROM.
+    former_sinks: OrdSet<(GlobalId, GlobalId)>,
     /// The names of keys, with their tables.
     keys: OrdSet<(String, GlobalId)>,
     owners: OrdMap<ShardId, GlobalId>,
@@ -56,6 +58,13 @@ impl Items {
         dependents.filter_map(|(_, dependent)| self.all.get(dependent))
     }
 
+    /// The sinks that had this relation before their last SET FROM.
+    pub fn former_sinks_of(&self, id: GlobalId) -> impl Iterator<Item = &Arc<Item>> {
+        let sinks = self.former_sinks.range((id, GlobalId(0))..);
+        let sinks = sinks.take_while(move |(relation, _)| *relation == id);
+        sinks.filter_map(|(_, sink)| self.all.get(sink))
+    }
+
     /// Items that a dataflow maintains.
     pub fn maintained(&self) -> impl Iterator<Item = &Arc<Item>> {
         self.maintained.iter().filter_map(|id| self.all.get(id))
@@ -84,6 +93,9 @@ impl Items {
         let id = item.id;
         let dependents = item.depends_on.iter().map(|on| (*on, id));
         self.dependents.extend(dependents);
+        if let Some(previous) = item.sink().and_then(|sink| sink.options.previous) {
+            self.former_sinks.insert((previous.id, id));
+        }
         self.owners.extend(item.shard().map(|shard| (shard, id)));
         if item.plan().is_some() {
             self.maintained.insert(id);
@@ -112,6 +124,9 @@ impl Items {
         }
         self.maintained.remove(id);
         self.sources.remove(id);
+        if let Some(previous) = item.sink().and_then(|sink| sink.options.previous) {
+            self.former_sinks.remove(&(previous.id, *id));
+        }
         if let ItemKind::Table(table) = &item.kind {
             for key in &table.keys {
                 self.keys.remove(&(key.name.clone(), *id));

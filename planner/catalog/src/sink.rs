@@ -1,5 +1,9 @@
 //! Sinks: they send the changes of a relation to another system. From feature level 1 on.
 
+mod options;
+
+pub use options::{PreviousRelation, SinkOptions};
+
 use super::Column;
 use super::topic::{Encoding, SinkFormat};
 use repr::{ClusterId, GlobalId, ShardId, Timestamp};
@@ -20,8 +24,7 @@ pub struct Sink {
     /// Empty unless the sink writes to Kafka.
     pub topic: Topic,
     pub encoding: Encoding,
-    /// Whether the sink first sends the rows at `as_of`.
-    pub has_snapshot: bool,
+    pub options: SinkOptions,
     /// The timestamp of the entry that has set `from`. 0 in a request; set by apply.
     pub as_of: Timestamp,
 }
@@ -53,6 +56,18 @@ pub enum SinkKind<'a> {
 }
 
 impl Sink {
+    /// The earliest time whose rows the sink may have to read.
+    pub fn begin(&self) -> Timestamp {
+        self.options
+            .previous
+            .map_or(self.as_of, |previous| previous.as_of)
+    }
+
+    /// Whether the sink keeps a copy of the current rows, instead of sending each change.
+    pub fn is_mirror(&self) -> bool {
+        matches!(self.kind(), SinkKind::Postgres(_))
+    }
+
     /// The format tells it, because a stored struct cannot get another field.
     pub fn kind(&self) -> SinkKind<'_> {
         match &self.encoding.format {

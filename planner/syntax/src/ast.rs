@@ -543,8 +543,8 @@ pub enum Change {
     RenameConstraint { from: Ident, to: Ident },
     /// `SET SCHEMA name`.
     SetSchema(Ident),
-    /// `SET FROM relation`, of a sink.
-    SetFrom(ObjectName),
+    /// A change that only sinks have.
+    Sink(SinkChange),
     /// The changes that ALTER TABLE makes together, in the order of the text. Other kinds of
     /// objects have [`AlterAction::Owner`] only.
     Actions(Vec<AlterAction>),

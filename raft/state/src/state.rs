@@ -26,6 +26,7 @@ mod rules;
 mod secrets;
 mod sequences;
 mod sessions;
+mod sinks;
 mod snapshot;
 mod stage;
 mod temporary;

@@ -116,6 +116,7 @@ impl Scene {
                 format: SinkFormat::Json,
                 envelope: Envelope::Upsert,
             },
+            has_portable_json: false,
             registry: None,
             feed: self.history.clone(),
         }

@@ -1,5 +1,8 @@
 //! Sinks to HTTP. `receiver.py` verifies each signature, and answers as a test tells it to.
 
+mod altered;
+mod requests;
+
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
@@ -18,14 +21,14 @@ use crate::support::wait::{PATIENCE, soon};
 
 const KEY: &str = "whsec_YSBrZXkgb2YgdGhlIHRlc3RzLCBub3QgYSBzZWNyZXQ=";
 
-struct Receiver {
+pub struct Receiver {
     process: Child,
     lines: mpsc::Receiver<String>,
 }
 
 impl Receiver {
     /// Also creates the connection `h` to it, and the table `t`.
-    async fn start(sql: &Sql) -> Receiver {
+    pub async fn start(sql: &Sql) -> Receiver {
         let library =
             std::env::var_os("STANDARDWEBHOOKS").expect("tests/servers/run installs the library");
         let mut process = Command::new("python3")
@@ -62,13 +65,42 @@ impl Receiver {
         receiver
     }
 
-    fn next(&self) -> Value {
+    pub fn next(&self) -> Value {
         serde_json::from_str(&self.lines.recv_timeout(PATIENCE).expect("a request")).expect("JSON")
     }
 
-    fn answer(&mut self, how: &str) {
+    /// Accepts the next request, and returns its changes as [`changes`] does.
+    pub fn accept(&mut self) -> String {
+        let request = self.next();
+        self.answer("200 OK");
+        changes(&request)
+    }
+
+    pub fn answer(&mut self, how: &str) {
         writeln!(self.process.stdin.as_mut().expect("a pipe"), "{how}").expect("the receiver runs");
     }
+}
+
+/// The sink `s` to the receiver, with these options.
+pub fn sink(from: &str, options: &str) -> String {
+    format!(
+        "create sink s from {from} into http connection h key (id) format json envelope upsert with ({options})"
+    )
+}
+
+fn data(request: &Value) -> &[Value] {
+    request["body"]["data"].as_array().expect("changes")
+}
+
+/// `id=n` for each change of a request.
+pub fn changes(request: &Value) -> String {
+    let change = |change: &Value| format!("{}={}", change["key"]["id"], change["value"]["n"]);
+    Vec::from_iter(data(request).iter().map(change)).join(" ")
+}
+
+/// The id and the body of a request, which its repetition has to have, too.
+pub fn identity(request: &Value) -> [&Value; 2] {
+    [&request["headers"]["webhook-id"], &request["body"]]
 }
 
 impl Drop for Receiver {
@@ -174,7 +206,6 @@ fn the_status_names_each_refusal_and_the_request_is_repeated() {
             ("alter connection h set (url 'ftp://127.0.0.1')", "22023"),
             (&format!("alter connection h set (url 'http://{}/sql')", node.server.http_addr()), "08001"),
             ("create secret short as 'whsec_YQ=='; alter connection h set (signing key secret short)", "22023"),
-            ("alter sink s set from t", "0A000"),
         ]).await;
     });
 }

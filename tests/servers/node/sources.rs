@@ -9,6 +9,8 @@ mod mysql;
 mod postgres_sink;
 mod recency;
 mod refusals;
+mod sink_gaps;
+mod sink_options;
 mod takeover;
 
 use std::collections::BTreeSet;

@@ -99,6 +99,17 @@ impl Encoder {
         })
     }
 
+    /// Whether JSON has times as in RFC 3339, and `bigint` as strings.
+    #[must_use]
+    pub fn with_portable_json(mut self, is_portable: bool) -> Encoder {
+        for writer in [&mut self.key_writer, &mut self.row_writer] {
+            if let Writer::Json(writer) = writer {
+                writer.set_portable(is_portable);
+            }
+        }
+        self
+    }
+
     /// For Avro: the schemas to register, that of keys if there are any, and that of values.
     pub fn schemas(&self) -> Option<(Option<String>, String)> {
         let (Writer::Avro(key), Writer::Avro(row)) = (&self.key_writer, &self.row_writer) else {

@@ -17,7 +17,7 @@ use repr::{SqlError, SqlState};
 use ring::hmac;
 
 /// The time for connecting, sending, and the head of the answer.
-const ANSWER_WITHIN: Duration = Duration::from_secs(15);
+pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The body of an answer is read only to use the connection again.
 const BODY_WITHIN: Duration = Duration::from_millis(250);
 /// Well below the time for which unsent changes are kept.
@@ -57,6 +57,24 @@ pub struct Receiver {
     guard: AddressFilter,
 }
 
+/// Why a request was not delivered.
+pub(crate) struct Rejection {
+    pub cause: Cause,
+    pub failure: Failure,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// There was no connection, or it broke.
+    Unreachable,
+    /// The request was sent, and no answer came in time.
+    Timeout,
+    TooLarge,
+    /// The receiver objects to at least one of the changes.
+    BadContent,
+    OtherStatus,
+}
+
 impl Receiver {
     /// # Errors
     /// 22023 if an option is not valid.
@@ -85,7 +103,10 @@ impl Receiver {
 
     /// Connects, and sends no request.
     pub async fn try_connect(&self, clock: &dyn Clock) -> Result<(), Failure> {
-        limited(clock, self.connect()).await.map(drop)
+        limited(clock, DEFAULT_TIMEOUT, self.connect())
+            .await
+            .map(drop)
+            .map_err(|rejection| rejection.failure)
     }
 
     /// Succeeds if the receiver answers with 2xx. `kept` is the connection of the last request.
@@ -94,8 +115,10 @@ impl Receiver {
         kept: &mut Option<HttpConnection>,
         id: &str,
         body: &Bytes,
+        timeout: Duration,
         clock: &dyn Clock,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Rejection> {
+        let mut is_connecting = false;
         let exchange = async {
             // The server may have closed an idle connection.
             if let Some(mut connection) = kept.take()
@@ -105,7 +128,9 @@ impl Receiver {
             {
                 return Ok((response, connection));
             }
+            is_connecting = true;
             let mut connection = self.connect().await?;
+            is_connecting = false;
             Ok((
                 connection
                     .send(self.request(id, body, clock), body.clone())
@@ -113,7 +138,11 @@ impl Receiver {
                 connection,
             ))
         };
-        let (response, mut connection) = limited(clock, exchange).await?;
+        let mut answer = limited(clock, timeout, exchange).await;
+        if is_connecting && let Err(rejection) = &mut answer {
+            rejection.cause = Cause::Unreachable;
+        }
+        let (response, mut connection) = answer?;
         if !response.status().is_success() {
             return Err(refusal(response.status(), response.headers(), clock));
         }
@@ -156,24 +185,32 @@ impl Receiver {
 
 async fn limited<T>(
     clock: &dyn Clock,
+    timeout: Duration,
     work: impl Future<Output = Result<T, HttpError>>,
-) -> Result<T, Failure> {
-    let message = match within(clock, ANSWER_WITHIN, work).await {
+) -> Result<T, Rejection> {
+    let (cause, message) = match within(clock, timeout, work).await {
         Some(Ok(done)) => return Ok(done),
-        Some(Err(error)) => format!(
-            "cannot reach the receiver: {}",
-            Failure::of(FailureKind::Transient, &error)
+        Some(Err(error)) => (
+            Cause::Unreachable,
+            format!(
+                "cannot reach the receiver: {}",
+                Failure::of(FailureKind::Transient, &error)
+            ),
         ),
-        None => format!(
-            "the receiver did not answer within {} s",
-            ANSWER_WITHIN.as_secs()
+        None => (
+            Cause::Timeout,
+            format!(
+                "the receiver did not answer within {} s",
+                timeout.as_secs_f64()
+            ),
         ),
     };
-    Err(Failure::new(FailureKind::Transient, message)
-        .with_hint("Check the URL of the connection, and that every node can reach it."))
+    let failure = Failure::new(FailureKind::Transient, message)
+        .with_hint("Check the URL of the connection, and that every node can reach it.");
+    Err(Rejection { cause, failure })
 }
 
-fn refusal(status: StatusCode, headers: &HeaderMap, clock: &dyn Clock) -> Failure {
+fn refusal(status: StatusCode, headers: &HeaderMap, clock: &dyn Clock) -> Rejection {
     let pause = headers.get(RETRY_AFTER).and_then(|value| {
         let (text, now) = (
             value.to_str().ok()?,
@@ -194,7 +231,15 @@ fn refusal(status: StatusCode, headers: &HeaderMap, clock: &dyn Clock) -> Failur
         "The sink repeats the request until it gets a status from 200 to 299."
     };
     let kind = FailureKind::RetryAfter(pause.unwrap_or_default().min(RETRY_AFTER_MAX));
-    Failure::new(kind, format!("the receiver answers with status {status}")).with_hint(hint)
+    let failure =
+        Failure::new(kind, format!("the receiver answers with status {status}")).with_hint(hint);
+    let cause = match status {
+        StatusCode::PAYLOAD_TOO_LARGE => Cause::TooLarge,
+        StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY => Cause::BadContent,
+        StatusCode::REQUEST_TIMEOUT | StatusCode::GATEWAY_TIMEOUT => Cause::Timeout,
+        _ => Cause::OtherStatus,
+    };
+    Rejection { cause, failure }
 }
 
 fn parse_headers(json: &str) -> Result<HeaderMap, SqlError> {

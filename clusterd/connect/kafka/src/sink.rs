@@ -44,6 +44,7 @@ pub struct Sink {
     pub compression: Option<String>,
     pub columns: Vec<Column>,
     pub encoding: Encoding,
+    pub has_portable_json: bool,
     pub registry: Option<Registry>,
     pub feed: Arc<dyn SinkInput>,
 }
@@ -64,7 +65,7 @@ impl SinkWriter for Worker<Writer> {
         batch: Batch,
         _: &'a mut Claim,
     ) -> BoxFuture<'a, Result<WriteOutcome, Failure>> {
-        Box::pin(self.call(move |writer| writer.write(batch).map(|()| WriteOutcome::Committed)))
+        Box::pin(self.call(move |writer| writer.write(batch)))
     }
 }
 
@@ -136,7 +137,7 @@ impl Sink {
         let end = writer.call(|writer| writer.progress_end()).await?;
         let progress = tokio::select! {
             biased;
-            progress = progress::read(self, end) => progress?,
+            progress = progress::read(self, end, reported) => progress?,
             failure = watch_progress_topic(run, &writer) => return Err(failure),
         };
         let from = progress.as_ref().map(|progress| progress.upper);
@@ -153,7 +154,9 @@ impl Sink {
     }
 
     async fn encoder(&self) -> Result<Encoder, Failure> {
-        let mut encoder = Encoder::new(&self.columns, &self.encoding).map_err(format_failure)?;
+        let mut encoder = Encoder::new(&self.columns, &self.encoding)
+            .map_err(format_failure)?
+            .with_portable_json(self.has_portable_json);
         let Some((key, value)) = encoder.schemas() else {
             return Ok(encoder);
         };

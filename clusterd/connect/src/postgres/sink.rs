@@ -22,7 +22,7 @@ use repr::{SqlType, Timestamp};
 
 use super::wire::{Connection, Purpose};
 use super::{Upstream, slot};
-use crate::sink::{FeedStart, SinkInput, deliver};
+use crate::sink::{FeedStart, SinkInput, deliver, has_same_number};
 use crate::{Claim, Connector, Error, Failure, FailureKind, FollowOutcome, Run};
 use progress::ProgressTable;
 use table::TargetTable;
@@ -184,7 +184,7 @@ impl Sink {
     async fn take_over<'a>(
         &'a self,
         run: Run<'a>,
-        is_new: bool,
+        reported: Option<Timestamp>,
     ) -> Result<(Writer<'a>, Timestamp), SinkError> {
         let table = &self.table;
         let mut connection = table.connect(run.clock).await?;
@@ -194,11 +194,18 @@ impl Sink {
         connection.query("begin").await?;
         let progress = ProgressTable::open(table, &mut connection).await?;
         let target = TargetTable::open(table, &mut connection).await?;
-        let last = progress.lock_row(&mut connection).await?;
-        if !is_new && last.as_ref().is_some_and(|row| row.sink != table.sink) {
+        let mut last = progress.lock_row(&mut connection).await?;
+        // A restored sink inherits the table, and so fences its original.
+        if let Some(row) = &mut last
+            && reported <= Some(table.as_of)
+            && has_same_number(&row.sink, &table.sink)
+        {
+            row.sink.clone_from(&table.sink);
+        }
+        if reported.is_some() && last.as_ref().is_some_and(|row| row.sink != table.sink) {
             return Err(SinkError::unfit(
                 "belongs to another sink",
-                "Drop this sink. To take the table over, as after a restore, create it again with REPLACE ROWS.",
+                "Drop this sink. To take the table over, create it again with REPLACE ROWS.",
             ));
         }
         let own = last.filter(|row| row.sink == table.sink && row.table_oid == target.oid());
@@ -226,12 +233,12 @@ impl Connector for Sink {
     ) -> BoxFuture<'a, Result<FollowOutcome, Failure>> {
         Box::pin(async move {
             let (mut writer, from) = self
-                .take_over(run, claim.position.is_none())
+                .take_over(run, claim.position.as_ref().and_then(|at| at.parse().ok()))
                 .await
                 .map_err(|error| self.table.failure(error))?;
             let start = FeedStart {
                 from,
-                repeat_until: None,
+                repeated: None,
                 is_mirror: true,
             };
             deliver(run, claim, &*self.feed, start, &mut writer).await

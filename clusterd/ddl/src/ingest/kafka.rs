@@ -139,7 +139,7 @@ pub(super) async fn check_sink(outside: UpstreamContext<'_>, item: &Item) -> Res
         ));
     }
     for user in outside.state.catalog().dependents_of(sink.connection) {
-        let Some(other) = user.sink() else {
+        let Some(other) = user.sink().filter(|_| user.id != item.id) else {
             continue;
         };
         let taken = if *topic == progress_topic(options, other)? {

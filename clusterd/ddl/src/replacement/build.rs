@@ -110,15 +110,21 @@ async fn wait_for_replicas(adapter: &Adapter, pending: &Replacement) {
     }
 }
 
-/// Gives sinks time to pass the switch at `at`. Until then, the tables of the old definition cannot
+/// Gives sinks time to pass the switch or the SET FROM at `at`. Until then, their old inputs cannot
 /// be dropped, which is often the next statement.
-pub(super) async fn wait_for_sinks(adapter: &Adapter, at: Timestamp) {
+pub(crate) async fn wait_for_sinks(adapter: &Adapter, at: Timestamp) {
     let clock = &adapter.host.clock;
     let began = clock.now();
     let have_passed = || {
         let state = adapter.env.storage().view();
         let mut earlier = state.catalog().replans.earlier.iter();
+        let mut sinks = state
+            .catalog()
+            .items
+            .sources()
+            .filter_map(|item| item.sink());
         state.last_ts() >= at
+            && sinks.all(|sink| sink.as_of != at || state.unsent_relation(sink).is_none())
             && earlier.all(|(id, of)| of.until != at || state.unsent_from(*id).is_none())
     };
     while !have_passed() && clock.now().since(began) < SINKS_WITHIN {

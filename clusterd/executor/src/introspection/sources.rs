@@ -14,6 +14,7 @@ use std::sync::Arc;
 use system_catalog::table::Table;
 
 const PAUSED_HINT: &str = "Its CLUSTER has no replica on any node. Check its REPLICATION FACTOR, its PLACEMENT and SHOW CLUSTER REPLICAS.";
+const RESUME_HINT: &str = "ALTER SINK ... RESUME lets it go on.";
 
 /// The committed state of a source or a sink.
 struct ConnectorState {
@@ -229,7 +230,8 @@ fn connector_state(adapter: &Adapter, state: &State, item: &Item) -> ConnectorSt
             let node = state.members().nodes().get(&gateway.node);
             node.is_some_and(|node| node.incarnation == gateway.incarnation)
         });
-    let is_paused = is_paused(adapter, item);
+    let awaits_resume = item.sink().is_some_and(|sink| sink.options.is_paused);
+    let is_paused = awaits_resume || is_paused(adapter, item);
     let node = gateway.map(|gateway| gateway.node).filter(|_| !is_paused);
     let neighbours = adapter.neighbours.known();
     let silent_since = node.and_then(|node| neighbours.get(&node)?.silent_since);
@@ -239,7 +241,12 @@ fn connector_state(adapter: &Adapter, state: &State, item: &Item) -> ConnectorSt
     let is_settled = matches!(source.status.as_str(), "running" | "created");
     if is_paused {
         source.status = "paused".to_owned();
-        (source.error, source.hint) = (None, Some(PAUSED_HINT.to_owned()));
+        let hint = if awaits_resume {
+            RESUME_HINT
+        } else {
+            PAUSED_HINT
+        };
+        (source.error, source.hint) = (None, Some(hint.to_owned()));
     } else if node.is_none() || is_settled && awaits_copy {
         source.status = "starting".to_owned();
         (source.error, source.hint) = (None, None);

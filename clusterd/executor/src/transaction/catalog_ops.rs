@@ -1,6 +1,8 @@
 //! Adds operations on the catalog to a transaction, and checks what they mean for history and
 //! sinks.
 
+mod altered_sinks;
+
 use crate::transaction::scratch::apply_to_scratch;
 use crate::transaction::scratch::empty_txn;
 use catalog::{Catalog, Item, Plan};
@@ -28,6 +30,7 @@ pub fn add_ops(
 ) -> Result<()> {
     check_keeps_sinks(attempt.txn.view(point).0.catalog(), &ops)?;
     check_keeps_unsent(attempt.txn.view(point).0, &ops)?;
+    altered_sinks::check_updates(attempt.txn.view(point).0, &ops)?;
     warn_of_lost_history(attempt.txn, attempt.messages, &ops, point);
     ops.extend(default_grants(attempt.txn.view(point).0.catalog(), &ops));
     if attempt.txn.is_block() || attempt.txn.replaying().is_some() {
@@ -176,13 +179,16 @@ pub fn check_keeps_sinks(catalog: &Catalog, ops: &[CatalogOp]) -> Result<()> {
 /// Refuses to take an input away from the old dataflow of a replaced materialized view while a sink
 /// has changes of it to send: a replica could not build it again.
 fn check_keeps_unsent(state: &State, ops: &[CatalogOp]) -> Result<()> {
+    altered_sinks::check_keeps_previous(state, ops)?;
     let catalog = state.catalog();
     let is_dropped = |id: GlobalId| {
         let mut ops = ops.iter();
         ops.any(|op| matches!(op, CatalogOp::DropItems(ids) if ids.contains(&id)))
     };
     for (dataflow, old) in &catalog.replans.earlier {
-        let mut sinks = catalog.dependents_of(old.item);
+        let mut sinks = catalog
+            .dependents_of(old.item)
+            .chain(catalog.items.former_sinks_of(old.item));
         let sink = sinks.find(|item| item.sink().is_some() && !is_dropped(item.id));
         let Some(sink) = sink.filter(|_| state.unsent_from(*dataflow).is_some()) else {
             continue;

@@ -1,4 +1,9 @@
-//! CREATE SINK, and ALTER SINK ... SET FROM.
+//! CREATE SINK.
+
+mod alter;
+mod options;
+
+pub(crate) use alter::alter_sink;
 
 use super::external::{external_sql, literal, qualified};
 use super::ingest::Connector;
@@ -10,7 +15,7 @@ use crate::statement::connector::external::connection_to;
 use crate::statement::connector::ingest::{connector_item, new_connector};
 use crate::statement::definition::time_columns::time_columns;
 use catalog::external::System;
-use catalog::sink::{MirrorTable, SinkKind, Topic};
+use catalog::sink::{MirrorTable, SinkKind, SinkOptions, Topic};
 use catalog::topic::{Encoding, Envelope, SinkFormat};
 use catalog::{Catalog, Column, Item, ItemKind, Sink};
 use repr::{Feature, ShardId, SqlError, SqlState};
@@ -54,7 +59,7 @@ fn sink(session: &SessionView<'_>, new: Connector, create: &CreateSink) -> Resul
         format,
         envelope: create.envelope,
     };
-    let sink = Sink {
+    let mut sink = Sink {
         shard: ShardId(new.id.0),
         cluster: new.cluster,
         from: from.id,
@@ -63,44 +68,18 @@ fn sink(session: &SessionView<'_>, new: Connector, create: &CreateSink) -> Resul
         registry,
         topic,
         encoding,
-        has_snapshot: has_snapshot(&create.with)?,
+        options: SinkOptions::with_snapshot(),
         as_of: 0,
     };
+    options::set_at_creation(session, &mut sink, &create.with)?;
+    if sink.is_mirror() && (create.envelope != Envelope::Upsert || !sink.options.has_snapshot) {
+        return Err(SqlError::unsupported(
+            "a sink to PostgreSQL with ENVELOPE DEBEZIUM or without a snapshot",
+            "Its table has the current rows of the relation. Sinks to HTTP and Kafka send changes.",
+        ));
+    }
     let depends_on = [from.id, connection].into_iter().chain(registry).collect();
     let item = connector_item(session, new, ItemKind::Sink(Box::new(sink)), depends_on)?;
-    Ok(Plan::Ddl(DdlPlan::CreateSink(Box::new(item))))
-}
-
-/// Gives a sink another relation, with the same names in its key.
-pub(crate) fn set_from(
-    session: &SessionView<'_>,
-    item: &Item,
-    relation: &Name,
-) -> Result<Plan, SqlError> {
-    let Some(old) = item
-        .sink()
-        .filter(|sink| matches!(sink.kind(), SinkKind::Postgres(_)))
-    else {
-        return Err(SqlError::unsupported(
-            "SET FROM for a sink to Kafka or HTTP",
-            "Let the sink read a materialized view, and replace that with CREATE OR REPLACE: it then sends the difference.",
-        ));
-    };
-    let from = sinkable(session, relation)?;
-    let mut sink = Sink {
-        from: from.id,
-        sent: sent_columns(from)?,
-        ..old.clone()
-    };
-    let names = key_names(old);
-    sink.encoding.key = places_of(&names, &sink.sent)?;
-    check_key_stays(session.catalog, item, from)?;
-    let mut item = Item {
-        depends_on: [from.id, sink.connection].into(),
-        kind: ItemKind::Sink(Box::new(sink)),
-        ..item.clone()
-    };
-    item.create_sql = crate::statement::create_sql(session.catalog, &item);
     Ok(Plan::Ddl(DdlPlan::CreateSink(Box::new(item))))
 }
 
@@ -182,14 +161,15 @@ fn is_unique(relation: &Item, key: &[usize]) -> bool {
 }
 
 /// Refuses a new relation or definition in which the key of an UPSERT sink is no longer known to be
-/// unique. Released versions allow that below sinks to Kafka.
+/// unique. Released versions allow such a definition below sinks to Kafka.
 pub(crate) fn check_key_stays(
     before: &Catalog,
     reader: &Item,
     relation: &Item,
 ) -> Result<(), SqlError> {
     let Some(sink) = reader.sink().filter(|sink| {
-        sink.encoding.envelope == Envelope::Upsert && sink.kind() != SinkKind::Kafka
+        sink.encoding.envelope == Envelope::Upsert
+            && (sink.kind() != SinkKind::Kafka || relation.id != sink.from)
     }) else {
         return Ok(());
     };
@@ -240,12 +220,6 @@ fn places_of(names: &[String], sent: &[Column]) -> Result<Vec<usize>, SqlError> 
 fn mirror_table(catalog: &Catalog, create: &CreateSink) -> Result<MirrorTable, SqlError> {
     if !catalog.level.has(Feature::PostgresSinks) {
         return Err(SqlError::needs_upgrade("a sink to PostgreSQL"));
-    }
-    if create.envelope != Envelope::Upsert || !has_snapshot(&create.with)? {
-        return Err(SqlError::unsupported(
-            "a sink to PostgreSQL with ENVELOPE DEBEZIUM or without a snapshot",
-            "Its table has the current rows of the relation. Sinks to HTTP and Kafka send changes.",
-        ));
     }
     let (mut names, mut replaces_rows) = (vec![], false);
     for option in &create.options {
@@ -307,19 +281,6 @@ fn topic(options: &[WithOption]) -> Result<Topic, SqlError> {
     Ok(topic)
 }
 
-fn has_snapshot(with: &[WithOption]) -> Result<bool, SqlError> {
-    with.iter().try_fold(true, |_, option| {
-        match (option.name.as_str(), option.as_bool()) {
-            ("snapshot", Some(value)) => Ok(value),
-            ("snapshot", None) => Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "SNAPSHOT requires a Boolean value",
-            )),
-            _ => Err(unknown_option("CREATE SINK", option, "SNAPSHOT")),
-        }
-    })
-}
-
 /// The text after FROM in SHOW CREATE SINK.
 pub(crate) fn sink_sql(catalog: &Catalog, sink: &Sink) -> String {
     let from = catalog.item(sink.from);
@@ -366,10 +327,7 @@ pub(crate) fn sink_sql(catalog: &Catalog, sink: &Sink) -> String {
     } else {
         " ENVELOPE DEBEZIUM"
     };
-    if !sink.has_snapshot {
-        sql += " WITH (SNAPSHOT = false)";
-    }
-    sql
+    sql + &options::with_clause(&sink.options)
 }
 
 fn topic_sql(topic: &Topic) -> String {

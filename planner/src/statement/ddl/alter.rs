@@ -24,7 +24,7 @@ use crate::names::Relation;
 use crate::plans::AlterLocking;
 use crate::plans::{AddedColumn, AlterPlan, DdlPlan, DropPlan, Plan, SequenceChanges};
 use crate::session::SessionView;
-use crate::statement::connector::sink::{check_key_stays, set_from};
+use crate::statement::connector::sink::{alter_sink, check_key_stays};
 use crate::statement::ddl::drop::drop_cascade;
 use crate::statement::ddl::rules::{check_rules_known, dependents};
 use crate::statement::ddl::temporary::check_defaults_last;
@@ -167,7 +167,7 @@ pub(crate) fn alter(scx: &StatementContext<'_>, alter: &Alter) -> Result<Plan, S
                 Change::RenameConstraint { from, to } => {
                     rename::rename_constraint(scx.session, item, alter.kind, from, to)
                 }
-                Change::SetFrom(relation) => set_from(scx.session, item, &Name::new(relation)?),
+                Change::Sink(change) => alter_sink(scx.session, item, change),
                 Change::SetSchema(schema) => {
                     owner::set_schema(scx.session, item, alter.kind, schema)
                 }
@@ -609,7 +609,7 @@ fn alter_other(
 
 impl AlterPlan {
     /// New definitions of items whose rows stay as they are.
-    pub(super) fn of_items(kind: ObjectKind, id: GlobalId, updates: Vec<Item>) -> AlterPlan {
+    pub(crate) fn of_items(kind: ObjectKind, id: GlobalId, updates: Vec<Item>) -> AlterPlan {
         AlterPlan {
             kind,
             tag: None,

@@ -180,7 +180,7 @@ pub(crate) fn with_options(catalog: &Catalog, item: &Item, sql: String) -> Strin
 }
 
 /// In the largest unit that gives a whole number.
-pub(super) fn interval_text(us: u64) -> String {
+pub(crate) fn interval_text(us: u64) -> String {
     let units = [
         (DAY_US, "day"),
         (3_600_000_000, "hour"),

@@ -158,3 +158,15 @@ pub struct CreateSink {
     pub envelope: Envelope,
     pub with: Vec<WithOption>,
 }
+
+/// The words after `ALTER SINK name`.
+#[derive(Clone, Debug, PartialEq)]
+pub enum SinkChange {
+    SetFrom(ObjectName),
+    Set(Vec<WithOption>),
+    Reset(Vec<WithOption>),
+    Pause,
+    Resume,
+    /// `SKIP CHANGE 'id'`
+    Skip(String),
+}

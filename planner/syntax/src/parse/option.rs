@@ -40,6 +40,11 @@ const PHRASES: &[&[&str]] = &[
     &["SESSION", "TOKEN"],
     &["AWS", "CONNECTION"],
     &["MAX", "FILE", "SIZE"],
+    &["COMMIT", "INTERVAL"],
+    &["MAX", "REQUEST", "SIZE"],
+    &["MAX", "REQUEST", "CHANGES"],
+    &["REQUEST", "TIMEOUT"],
+    &["PORTABLE", "JSON"],
     &["ASSERT", "NOT", "NULL"],
 ];
 

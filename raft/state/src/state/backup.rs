@@ -63,6 +63,7 @@ impl State {
         state.next_ts(wall_us);
         state.read_floor = state.last_ts;
         state.restart_retentions();
+        state.restart_sinks();
         for id in state.parts().clone().keys() {
             state.manifest.parts[id].holders = [super::FIRST_NODE].into();
         }

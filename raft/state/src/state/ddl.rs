@@ -761,11 +761,8 @@ impl State {
                 self.start_plan(item.clone(), ts)?
             }
         };
-        if let (Some(before), ItemKind::Sink(sink)) = (old.sink(), &mut item.kind)
-            && (before.from, &before.sent) != (sink.from, &sink.sent)
-        {
-            // The sink begins anew, and its relation may lack earlier history.
-            sink.as_of = ts;
+        if let (Some(before), ItemKind::Sink(sink)) = (old.sink(), &mut item.kind) {
+            super::sinks::note_update(before, sink, ts);
         }
         item.version = old.version + 1;
         self.change_owner(Subject::Item(item.id), old.owner, item.owner);

@@ -15,7 +15,7 @@ use catalog::{Item, ItemKind, Retention};
 
 /// How long changes are kept for a sink that stands still: 6 hours. Its outage must not fill the
 /// memory.
-const UNSENT_US_MAX: u64 = 6 * 3_600_000_000;
+pub(super) const UNSENT_US_MAX: u64 = 6 * 3_600_000_000;
 
 impl State {
     /// The time from which a table, source, materialized view or index stays readable, however old
@@ -70,10 +70,14 @@ impl State {
             .catalog
             .dependents_of(id)
             .filter_map(|item| item.sink());
-        let sent = sinks.map(|sink| {
-            let upper = crate::progress::position_as_time(self, sink.shard);
-            upper.unwrap_or(0).saturating_sub(1).max(sink.as_of)
-        });
+        let sent = sinks.map(|sink| self.last_sent(sink).max(sink.as_of));
+        let former = self
+            .catalog
+            .items
+            .former_sinks_of(id)
+            .filter_map(|item| item.sink());
+        let former = former.filter(|sink| self.unsent_relation(sink).is_some());
+        let sent = sent.chain(former.map(|sink| self.last_sent(sink)));
         Some(sent.min()?.max(self.last_ts.saturating_sub(UNSENT_US_MAX)))
     }
 

@@ -162,7 +162,7 @@ fn sink(format: SinkFormat) -> ItemKind {
             format,
             envelope: Envelope::Upsert,
         },
-        has_snapshot: true,
+        options: catalog::sink::SinkOptions::with_snapshot(),
         as_of: 8,
     }))
 }
@@ -224,5 +224,35 @@ fn the_sinks_and_the_ttl_of_level_3_keep_their_bytes() {
     assert_eq!(
         repr::codec::encode(0, &all),
         [0, 5, 2, 3, 1, b's', 1, b't', 1, 9, 2, 1, 7]
+    );
+}
+
+#[test]
+fn the_options_of_sinks_keep_their_bytes() {
+    use catalog::sink::{PreviousRelation, SinkOptions};
+    let all = SinkOptions {
+        has_snapshot: true,
+        commit_interval_us: Some(11),
+        request_bytes_max: Some(12),
+        request_changes_max: Some(13),
+        request_timeout_us: Some(14),
+        has_portable_json: true,
+        is_paused: true,
+        skipped_change: Some("c".into()),
+        previous: Some(PreviousRelation {
+            id: GlobalId(15),
+            arity: 16,
+            as_of: 17,
+        }),
+    };
+    assert_eq!(
+        repr::codec::encode(0, &all),
+        [
+            0, 2, 9, 0, 1, 11, 2, 12, 3, 13, 4, 14, 5, 6, 7, 1, b'c', 8, 15, 16, 17
+        ]
+    );
+    assert_eq!(
+        repr::codec::encode(0, &(SinkOptions::default(), SinkOptions::with_snapshot())),
+        repr::codec::encode(0, &(false, true))
     );
 }

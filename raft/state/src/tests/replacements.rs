@@ -172,7 +172,7 @@ fn a_sink_keeps_the_old_dataflow_until_it_has_passed_the_switch() {
                 format: SinkFormat::Json,
                 envelope: Envelope::Debezium,
             },
-            has_snapshot: true,
+            options: catalog::sink::SinkOptions::with_snapshot(),
             as_of: 0,
         }));
         let like = index(id, &format!("s{id}"), VIEW.0, DEFAULT_CLUSTER);

@@ -41,7 +41,7 @@ fn send(broker: &Broker, topic: &str, messages: &[(&str, Option<&str>)]) {
     producer.flush(PATIENCE).expect("sent");
 }
 
-fn connection(broker: &Broker) -> String {
+pub(super) fn connection(broker: &Broker) -> String {
     format!(
         "create connection kc to kafka (broker '{}', security protocol plaintext)",
         broker.address()

@@ -14,6 +14,7 @@ pub(super) struct Writer {
     /// The columns to write, each with its place in a row.
     columns: Vec<(usize, Column)>,
     settings: FormatCtx,
+    is_portable: bool,
 }
 
 impl Writer {
@@ -21,7 +22,12 @@ impl Writer {
         Writer {
             columns: places.iter().map(|&at| (at, columns[at].clone())).collect(),
             settings: FormatCtx::default(),
+            is_portable: false,
         }
+    }
+
+    pub fn set_portable(&mut self, is_portable: bool) {
+        self.is_portable = is_portable;
     }
 
     pub fn message(&self, row: &[Datum<'_>]) -> Vec<u8> {
@@ -66,6 +72,11 @@ impl Writer {
     fn value(&self, ty: &SqlType, datum: Datum<'_>, out: &mut String) -> fmt::Result {
         let mut bare = || write_text(ty, datum, &self.settings, out);
         match (datum, ty) {
+            (Datum::Int64(value), _) if self.is_portable => write!(out, "\"{value}\""),
+            (Datum::Timestamp(_) | Datum::TimestampTz(_), _) if self.is_portable => {
+                let text = to_text(ty, datum, &self.settings);
+                escape_into(&rfc_3339(&text).unwrap_or(text), out)
+            }
             (Datum::Int16(_) | Datum::Int32(_) | Datum::Int64(_) | Datum::Jsonb(_), _)
             | (Datum::String(_), SqlType::Json) => bare(),
             (Datum::Float32(value), _) if value.is_finite() => bare(),
@@ -111,6 +122,13 @@ impl Writer {
         }
         out.write_char(']')
     }
+}
+
+/// Converts the SQL text of a timestamp in UTC. `None` for infinity and outside of the years 1 to 9999.
+fn rfc_3339(text: &str) -> Option<String> {
+    let (date, time) = text.split_once(' ')?;
+    let time = time.strip_suffix("+00").unwrap_or(time);
+    (date.len() == "YYYY-MM-DD".len() && !time.ends_with("BC")).then(|| format!("{date}T{time}Z"))
 }
 
 fn written(write: impl FnOnce(&mut String) -> fmt::Result) -> Vec<u8> {

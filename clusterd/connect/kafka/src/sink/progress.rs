@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use connect::Failure;
+use connect::sink::has_same_number;
 use host::{Clock, RealClock};
 use repr::Timestamp;
 use serde_json::{Value, json};
@@ -40,11 +41,16 @@ impl Progress {
     }
 }
 
-/// The sink's last committed record before `end`.
+/// The sink's last committed record before `end`. A restored sink has none at first. It finds
+/// that of its original, and goes on from the position that was `reported` before the backup.
 ///
 /// `end` has to count open transactions. One of another sink hides all that follows it, also
 /// committed records of this one, so reading waits for it.
-pub(super) async fn read(sink: &Sink, end: i64) -> Result<Option<Progress>, Failure> {
+pub(super) async fn read(
+    sink: &Sink,
+    end: i64,
+    reported: Option<Timestamp>,
+) -> Result<Option<Progress>, Failure> {
     if end == 0 {
         return Ok(None);
     }
@@ -52,7 +58,7 @@ pub(super) async fn read(sink: &Sink, end: i64) -> Result<Option<Progress>, Fail
     let create = move |abandoned| Consumer::new(settings, &topic, &[Consumer::OLDEST], abandoned);
     let consumer = Worker::start("kafka-progress", create).await?;
     let (topic, key) = (sink.progress_topic.clone(), sink.id.clone());
-    let last = consumer.call(move |consumer| last_value(consumer, &topic, key.as_bytes(), end));
+    let last = consumer.call(move |consumer| last_values(consumer, &topic, &key, end));
     let decode = |value: Vec<u8>| {
         Progress::decode(&value).ok_or_else(|| {
             let topic = &sink.progress_topic;
@@ -60,23 +66,41 @@ pub(super) async fn read(sink: &Sink, end: i64) -> Result<Option<Progress>, Fail
             permanent(message).with_hint(CREATE_AGAIN)
         })
     };
-    last.await?.map(decode).transpose()
+    let LastValues { own, original } = last.await?;
+    match (own, original.zip(reported)) {
+        (Some(own), _) => decode(own).map(Some),
+        (None, Some((original, upper))) => Ok(Some(Progress {
+            upper,
+            ..decode(original)?
+        })),
+        (None, None) => Ok(None),
+    }
 }
 
-fn last_value(
+#[derive(Default)]
+struct LastValues {
+    own: Option<Vec<u8>>,
+    /// Of the same sink in another environment.
+    original: Option<Vec<u8>>,
+}
+
+fn last_values(
     consumer: &Consumer,
     topic: &str,
-    key: &[u8],
+    id: &str,
     end: i64,
-) -> Result<Option<Vec<u8>>, Failure> {
+) -> Result<LastValues, Failure> {
     let clock = RealClock::new();
-    let (mut last, mut next, mut heard_at) = (None, 0, clock.now());
+    let (mut last, mut next, mut heard_at) = (LastValues::default(), 0, clock.now());
     while next < end {
         match consumer.next()? {
             Some(Item::Message(message)) => {
                 next = message.offset.saturating_add(1);
-                if message.key.as_deref() == Some(key) {
-                    last = message.value;
+                let key = String::from_utf8_lossy(message.key.as_deref().unwrap_or_default());
+                if key == id {
+                    last.own = message.value;
+                } else if has_same_number(&key, id) {
+                    last.original = message.value;
                 }
             }
             Some(Item::End { offset, .. }) => next = offset,

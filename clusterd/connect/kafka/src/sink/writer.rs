@@ -3,6 +3,7 @@
 use std::ffi::CStr;
 
 use connect::Failure;
+use connect::sink::{BatchEnd, WriteOutcome};
 use formats::{Encoder, Record};
 
 use super::progress::Progress;
@@ -24,6 +25,8 @@ pub(super) struct Writer {
     progress_topic: String,
     partitions: Option<i32>,
     replication_factor: Option<i32>,
+    /// Whether a transaction waits for further pieces.
+    is_in_transaction: bool,
 }
 
 impl Writer {
@@ -54,6 +57,7 @@ impl Writer {
                 id,
                 topic,
                 topic_id: None,
+                is_in_transaction: false,
                 progress_topic,
                 partitions,
                 replication_factor,
@@ -112,10 +116,20 @@ impl Writer {
         Ok(())
     }
 
-    /// Commits a batch and its progress in one transaction.
-    pub(super) fn write(&mut self, Batch { updates, upper, .. }: Batch) -> Result<(), Failure> {
-        self.check_topic()?;
-        self.producer.begin()?;
+    /// Commits a batch, the pieces before it and its progress in one transaction.
+    pub(super) fn write(
+        &mut self,
+        Batch {
+            updates,
+            upper,
+            end,
+            ..
+        }: Batch,
+    ) -> Result<WriteOutcome, Failure> {
+        if !std::mem::replace(&mut self.is_in_transaction, end == BatchEnd::Piece) {
+            self.check_topic()?;
+            self.producer.begin()?;
+        }
         let mut updates = updates.into_iter().peekable();
         while let Some(&(time, ..)) = updates.peek() {
             let same = std::iter::from_fn(|| updates.next_if(|(next, ..)| *next == time));
@@ -128,6 +142,9 @@ impl Writer {
         // Some brokers show aborted records. With this order they can cause repetitions, but no
         // loss.
         self.producer.flush(&self.topic)?;
+        if self.is_in_transaction {
+            return Ok(WriteOutcome::Copying);
+        }
         let progress = Progress {
             topic: self.topic_id.clone(),
             upper,
@@ -140,7 +157,7 @@ impl Writer {
         let header = (TIMESTAMP_HEADER, time.as_bytes());
         self.producer.send(topic, Some(0), header, [&record])?;
         self.producer.flush(topic)?;
-        self.producer.commit()
+        self.producer.commit().map(|()| WriteOutcome::Committed)
     }
 
     /// A producer would go on with a new topic of the same name. It also shows soon that no broker

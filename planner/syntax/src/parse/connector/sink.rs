@@ -1,6 +1,6 @@
-//! CREATE SINK.
+//! CREATE SINK and ALTER SINK.
 
-use crate::ast::{CreateSink, Statement};
+use crate::ast::{CreateSink, SinkChange, Statement};
 use crate::error::unsupported_feature;
 use crate::parse::connector::external::options_after_with;
 use crate::parse::connector::ingest::{connection_name, new_connector};
@@ -66,6 +66,26 @@ pub(crate) fn create_sink(parser: &mut StatementParser<'_>) -> Parse<Statement> 
         envelope,
         with,
     })))
+}
+
+/// `None` if the next words are no change that only sinks have.
+pub(crate) fn sink_change(parser: &mut StatementParser<'_>) -> Parse<Option<SinkChange>> {
+    Ok(Some(if parser.accept(&["SET", "FROM"]) {
+        SinkChange::SetFrom(parser.object_name()?)
+    } else if parser.accept(&["SET"]) {
+        SinkChange::Set(parenthesized_options(parser)?)
+    } else if parser.accept(&["RESET"]) {
+        SinkChange::Reset(parenthesized_options(parser)?)
+    } else if parser.accept(&["PAUSE"]) {
+        SinkChange::Pause
+    } else if parser.accept(&["RESUME"]) {
+        SinkChange::Resume
+    } else if parser.accept(&["SKIP"]) {
+        parser.expect("CHANGE")?;
+        SinkChange::Skip(parser.string()?)
+    } else {
+        return Ok(None);
+    }))
 }
 
 /// Returns the schema registry of FORMAT AVRO.

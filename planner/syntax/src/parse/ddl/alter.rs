@@ -13,6 +13,7 @@ use crate::parse::access::role::{alter_role, session_setting};
 use crate::parse::admin::alter_node;
 use crate::parse::connector::external::alter_external;
 use crate::parse::connector::ingest::refresh_source;
+use crate::parse::connector::sink::sink_change;
 use crate::parse::ddl::constraint_notes::constraint_notes;
 use crate::parse::ddl::function::{alter_function, function_keyword};
 use crate::parse::ddl::retain::{alter_retain, peek_retain};
@@ -28,6 +29,7 @@ use sqlparser::tokenizer::Token;
 const CLUSTER_HINT: &str = "ALTER CLUSTER can SET (PROCESSES n, WORKERS n, REPLICATION FACTOR n, MEMORY LIMIT 'size', PLACEMENT (node, ...)), RESET (PROCESSES, MEMORY LIMIT, PLACEMENT), WAIT UNTIL READY, SWAP WITH and RENAME TO.";
 const DATABASE_HINT: &str = "ALTER DATABASE can RENAME TO, OWNER TO, SET, RESET and ALLOW_CONNECTIONS. REVOKE CONNECT keeps roles out, and DROP DATABASE ... WITH (FORCE) ends their sessions.";
 const SOURCE_HINT: &str = "ALTER SOURCE can REFRESH, SET (TTL ...), RENAME TO, SET SCHEMA and OWNER TO. CREATE TABLE ... FROM SOURCE adds a table, DROP TABLE removes one.";
+const SINK_HINT: &str = "ALTER SINK can SET FROM, SET (...), RESET (...), PAUSE, RESUME, SKIP CHANGE, RENAME TO, SET SCHEMA and OWNER TO.";
 const HINT: &str = "It can be renamed, moved to another schema and given to another owner; materialized views and indexes can REPLAN.";
 
 pub(crate) fn alter(parser: &mut StatementParser<'_>) -> Parse<Statement> {
@@ -128,6 +130,7 @@ pub(crate) fn alter(parser: &mut StatementParser<'_>) -> Parse<Statement> {
                 ObjectKind::Cluster => CLUSTER_HINT,
                 ObjectKind::Database => DATABASE_HINT,
                 ObjectKind::Source => SOURCE_HINT,
+                ObjectKind::Sink => SINK_HINT,
                 _ => HINT,
             };
             parser.skip_rest();
@@ -228,8 +231,10 @@ fn alter_change(parser: &mut StatementParser<'_>, kind: ObjectKind) -> Parse<Opt
     {
         return Ok(Some(Change::Actions(vec![action])));
     }
-    if kind == ObjectKind::Sink && parser.accept(&["SET", "FROM"]) {
-        return Ok(Some(Change::SetFrom(parser.object_name()?)));
+    if kind == ObjectKind::Sink
+        && let Some(change) = sink_change(parser)?
+    {
+        return Ok(Some(Change::Sink(change)));
     }
     if matches!(kind, ObjectKind::View | ObjectKind::Source) && peek_parameters(parser) {
         return Ok(Some(Change::Actions(vec![alter_action(parser)?])));
