@@ -16,6 +16,7 @@ mod difference;
 mod queue;
 mod reader;
 mod reading;
+mod restored;
 
 use catalog::{Catalog, Item, Sink};
 use connect::sink::{Batch, Changes, FeedStart, SinkInput};

@@ -4,7 +4,7 @@ use harness::Sql;
 
 use super::{change, connected};
 use crate::http_sink::{Receiver, changes, identity, sink};
-use crate::sink_checks::{sink_status, soon_reported, soon_stalled};
+use crate::sink_checks::{restored, sink_status, soon_reported, soon_stalled};
 use crate::support::node::{all, column, run};
 use crate::support::wait::soon;
 
@@ -121,5 +121,24 @@ fn a_gap_ends_when_the_view_no_longer_reads_the_table() {
         )
         .await;
         assert_eq!([receiver.accept(), receiver.accept()], ["2=6", "1=70"]);
+    });
+}
+
+#[test]
+fn a_restored_sink_does_not_set_its_table_back_before_refresh() {
+    run(async {
+        let (server, upstream, node, old) = connected(BANK).await;
+        let target = server.target().connect().await.expect("a session");
+        all(&old, &[SOURCE, VIEW, &MIRROR.replace("mirror", "s")]).await;
+        soon_reported(&old).await;
+        let (_copy, new) = restored(&node, &["--pause-sinks"]).await;
+        change(&upstream, "insert into cash values (3, 7)").await;
+        soon(&target, HISTORY, "7").await;
+        drop(node);
+        all(&new, &["alter sink s resume"]).await;
+        soon_stalled(&new, "\"src\" is not running").await;
+        change(&upstream, "insert into cash values (4, 8)").await;
+        all(&new, &["alter source src refresh"]).await;
+        soon(&target, HISTORY, "7 8").await;
     });
 }

@@ -4,6 +4,7 @@ use super::SinkFeed;
 use super::difference::Difference;
 use super::queue::BatchSender;
 use super::reading::{Reading, Span};
+use super::restored::stale_source;
 use catalog::sink::SinkKind;
 use connect::sink::{Batch, BatchEnd, FeedStart, RepeatedWrite};
 use connect::{Failure, FailureKind};
@@ -84,7 +85,7 @@ impl<'a> Reader<'a> {
         let complete = self.wait_until_complete(next).await?;
         if self.start.is_mirror && span.has_snapshot {
             // After a wait, the next step takes a newer snapshot.
-            if complete == next {
+            if complete == next && !self.wait_for_sources().await? {
                 self.follow(span, now).await
             } else {
                 Ok(())
@@ -154,25 +155,41 @@ impl<'a> Reader<'a> {
                 Err(gap) => gap,
             };
             let message = gap.message(state.catalog());
-            let stall = Some(Failure {
+            let stall = Failure {
                 message,
                 hint: gap.hint(),
                 kind: FailureKind::Transient,
-            });
+            };
             incomplete_at = Some(state.last_ts());
             drop(state);
-            if shown != stall {
-                shown.clone_from(&stall);
-                self.batches
-                    .send(Ok(Batch {
-                        stall,
-                        end: BatchEnd::Closed,
-                        ..Batch::default()
-                    }))
-                    .await?;
-            }
-            feed.adapter.host.clock.sleep(GAP_CHECK_PERIOD).await;
+            self.pause(stall, &mut shown).await?;
         }
+    }
+
+    /// Returns whether a mirror had to wait before its snapshot.
+    async fn wait_for_sources(&self) -> Result<bool> {
+        let mut shown = None;
+        loop {
+            let Some(stall) = stale_source(&*self.state()?, &self.feed.sink) else {
+                return Ok(shown.is_some());
+            };
+            self.pause(stall, &mut shown).await?;
+        }
+    }
+
+    /// Shows the cause of a wait, unless it is `shown` already, and sleeps until the next check.
+    async fn pause(&self, stall: Failure, shown: &mut Option<Failure>) -> Result<()> {
+        if shown.as_ref() != Some(&stall) {
+            *shown = Some(stall);
+            let batch = Batch {
+                stall: shown.clone(),
+                end: BatchEnd::Closed,
+                ..Batch::default()
+            };
+            self.batches.send(Ok(batch)).await?;
+        }
+        self.feed.adapter.host.clock.sleep(GAP_CHECK_PERIOD).await;
+        Ok(())
     }
 
     /// The first time of a span that its subscription must not send, as far as this node knows.

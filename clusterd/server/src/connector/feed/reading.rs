@@ -6,9 +6,7 @@ use connect::sink::Batch;
 use executor::prepare;
 use frontend::script::run_simple;
 use repr::error::Result;
-use repr::{
-    ColumnType, Datum, Diff, GlobalId, Row, RowRef, SqlError, SqlState, SqlType, Timestamp,
-};
+use repr::{ColumnType, Datum, DatumIter, Diff, GlobalId, Row, SqlError, SqlState, Timestamp};
 use session::Session;
 use session::adapter::SessionStart;
 use session::login::Proof;
@@ -74,7 +72,7 @@ pub(super) async fn read_rows(
                 && let Some(row) = rows.next_row()?
             {
                 bytes += size_of::<Row>() + row.byte_len();
-                take(as_sent(feed, row.iter().take_packed(arity)), 1)?;
+                take(as_sent(feed, row.iter(), arity), 1)?;
             }
             Ok(bytes >= BATCH_BYTES)
         };
@@ -167,11 +165,7 @@ impl<'a> Reading<'a> {
                 ),
                 (Some(Datum::MzTimestamp(time)), _, Some(Datum::Int64(diff))) => {
                     let is_next = self.updates.last().is_some_and(|(last, ..)| *last < time);
-                    let update = (
-                        time,
-                        as_sent(self.feed, datums.take_packed(self.arity)),
-                        diff,
-                    );
+                    let update = (time, as_sent(self.feed, datums, self.arity), diff);
                     let upper = if self.divided == Some(time) {
                         Some(0)
                     } else {
@@ -205,24 +199,13 @@ impl<'a> Reading<'a> {
     }
 }
 
-/// Gives a row the columns that the sink has now. An old row may have fewer or narrower ones, except
-/// for a mirror, which begins anew when its columns change.
-fn as_sent(feed: &SinkFeed, row: RowRef<'_>) -> Row {
-    if feed.sink.is_mirror() {
-        return row.to_row();
+/// The first `arity` columns of a row, and NULL for those that SET FROM has added since.
+fn as_sent(feed: &SinkFeed, mut datums: DatumIter<'_>, arity: usize) -> Row {
+    let row = datums.take_packed(arity);
+    match feed.sink.sent.len() - arity {
+        0 => row.to_row(),
+        added => Row::pack(row.iter().chain(std::iter::repeat_n(Datum::Null, added))),
     }
-    let datums = row.iter().chain(std::iter::repeat(Datum::Null));
-    Row::pack(
-        datums
-            .zip(&feed.sink.sent)
-            .map(|(datum, column)| match (datum, &column.ty) {
-                (Datum::Int16(value), SqlType::Int32) => Datum::Int32(value.into()),
-                (Datum::Int16(value), SqlType::Int64) => Datum::Int64(value.into()),
-                (Datum::Int32(value), SqlType::Int64) => Datum::Int64(value.into()),
-                (Datum::Int64(value), SqlType::Numeric(_)) => Datum::Numeric(value.into()),
-                _ => datum,
-            }),
-    )
 }
 
 /// Runs the statement that `text` makes from the name of a relation, with this `clusterd.execution`.
