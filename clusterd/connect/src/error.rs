@@ -247,6 +247,9 @@ impl Error {
                 "28P01" | "28000" => {
                     "Check USER and PASSWORD of the connection, and pg_hba.conf upstream."
                 }
+                "08P01" if error.message.contains("startup parameter") => {
+                    "A source needs a connection to the server itself, without a pooler."
+                }
                 "42501" => {
                     "The role needs the attribute REPLICATION, and SELECT on the tables. With row-level security it also needs BYPASSRLS."
                 }

@@ -8,6 +8,7 @@ mod received;
 mod recency;
 mod revision;
 mod rows;
+mod runner_lock;
 mod sink;
 mod size;
 mod slot;
@@ -283,6 +284,6 @@ pub async fn check_copy(
 /// # Errors
 /// If it cannot be reached, or refuses the login.
 pub async fn try_login(upstream: &Upstream, clock: &Arc<dyn Clock>) -> Result<(), Error> {
-    let connection = Connection::open(upstream, Purpose::Queries, clock).await;
+    let connection = Connection::open(upstream, Purpose::Transactions, clock).await;
     connection.map(drop)
 }

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 use tokio_postgres::{Client, NoTls};
@@ -134,6 +134,61 @@ impl Postgres {
         client
     }
 
+    /// Starts PgBouncer in transaction mode, with one session for all its clients. It may not listen
+    /// yet when this returns.
+    pub fn start_pooler(&self) -> (CompanionProcess, crate::Target) {
+        let (port, data) = (free_addr().port(), self.data());
+        let settings = [
+            "[databases]",
+            &format!("postgres = host=127.0.0.1 port={} user=postgres", self.port),
+            "[pgbouncer]",
+            "listen_addr = 127.0.0.1",
+            &format!("listen_port = {port}"),
+            "unix_socket_dir =",
+            "auth_type = any",
+            "pool_mode = transaction",
+            "default_pool_size = 1",
+        ];
+        self.write_file("pooler.ini", &settings.join("\n"));
+        let path = std::env::var("PATH").unwrap_or_default() + ":/usr/sbin";
+        let mut command = Command::new("pgbouncer");
+        command
+            .env("PATH", path)
+            .args(["-q", &format!("{data}/pooler.ini")]);
+        (
+            self.spawn(command),
+            crate::Target {
+                port,
+                ..self.target()
+            },
+        )
+    }
+
+    /// Starts `pg_receivewal`, which confirms the log as a physical standby does.
+    pub fn start_standby(&self) -> CompanionProcess {
+        let mut command = Command::new(self.binaries.join("pg_receivewal"));
+        command
+            .args([
+                "-h",
+                "127.0.0.1",
+                "-p",
+                &self.port.to_string(),
+                "-U",
+                "postgres",
+            ])
+            .args(["--synchronous", "--no-loop", "-D"])
+            .arg(self.folder.path());
+        self.spawn(command)
+    }
+
+    fn spawn(&self, mut command: Command) -> CompanionProcess {
+        if let Some((uid, gid)) = self.user {
+            command.uid(uid).gid(gid);
+        }
+        let child = command.current_dir("/").stdout(Stdio::null()).spawn();
+        CompanionProcess(child.unwrap_or_else(|error| panic!("{command:?}: {error}")))
+    }
+
     fn data(&self) -> String {
         self.folder.path().join("data").display().to_string()
     }
@@ -181,6 +236,17 @@ impl Drop for Postgres {
             command.uid(uid).gid(gid);
         }
         let _ = command.output();
+    }
+}
+
+/// A program that is connected to a server. It ends when this is dropped.
+pub struct CompanionProcess(Child);
+
+impl Drop for CompanionProcess {
+    fn drop(&mut self) {
+        // It may have ended with its server.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
     }
 }
 

@@ -7,6 +7,7 @@ mod kafka;
 mod libpq;
 mod mysql;
 mod postgres_sink;
+mod postgres_target;
 mod recency;
 mod refusals;
 mod sink_gaps;

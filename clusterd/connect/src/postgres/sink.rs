@@ -1,7 +1,7 @@
 //! Keeps a table of a PostgreSQL server equal to a relation.
 //!
 //! Each transaction changes rows and the table's row in `clusterd_sink_progress` together, so after
-//! any failure that row says where to go on. A new runner ends the session of its predecessor and
+//! any failure that row says where to go on. A new runner ends a transaction of its predecessor and
 //! raises the row's epoch, which every transaction checks before it commits.
 //!
 //! Where changes cannot bring the table up to date, the sink copies a new snapshot: if its history
@@ -9,8 +9,11 @@
 
 mod changes;
 mod copy;
+mod exchange;
 mod progress;
 mod table;
+mod transaction;
+mod types;
 mod values;
 mod writer;
 
@@ -20,18 +23,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use host::{BoxFuture, Clock};
 use repr::{SqlType, Timestamp};
 
+use super::Upstream;
 use super::wire::{Connection, Purpose};
-use super::{Upstream, slot};
 use crate::sink::{FeedStart, SinkInput, deliver, has_same_number};
 use crate::{Claim, Connector, Error, Failure, FailureKind, FollowOutcome, Run};
 use progress::ProgressTable;
 use table::TargetTable;
+use transaction::TransactionControl;
 use writer::Writer;
-
-/// A lock must show in the status. Triggers expect the usual search path, and their notices would
-/// fill the socket while the sink is sending.
-const SETTINGS: &str =
-    "set lock_timeout = '5s'; set search_path = \"$user\", public; set client_min_messages = error";
 
 /// The table that a sink writes.
 pub struct SinkTable {
@@ -71,7 +70,7 @@ enum SinkError {
     #[error(transparent)]
     Connection(#[from] Error),
     #[error("{problem}")]
-    Unfit { problem: String, hint: &'static str },
+    Unfit { problem: String, hint: String },
     #[error("lacks rows that the sink has written")]
     Diverged,
     #[error("was altered, or another runner has taken it over")]
@@ -79,10 +78,10 @@ enum SinkError {
 }
 
 impl SinkError {
-    fn unfit(problem: impl Into<String>, hint: &'static str) -> SinkError {
+    fn unfit(problem: impl Into<String>, hint: impl Into<String>) -> SinkError {
         SinkError::Unfit {
             problem: problem.into(),
-            hint,
+            hint: hint.into(),
         }
     }
 }
@@ -96,7 +95,9 @@ impl SinkTable {
             .await
             .map_err(|error| self.failure(error))?;
         let trial = async {
-            connection.query("begin").await?;
+            TransactionControl::new(&self.sink, &connection)
+                .begin_check(&mut connection)
+                .await?;
             let progress = ProgressTable::open(self, &mut connection).await?;
             let target = TargetTable::open(self, &mut connection).await?;
             target.check_may_replace(&mut connection).await?;
@@ -111,14 +112,13 @@ impl SinkTable {
     }
 
     async fn connect(&self, clock: &Arc<dyn Clock>) -> Result<Connection, SinkError> {
-        let mut connection = Connection::open(&self.server, Purpose::Queries, clock).await?;
+        let connection = Connection::open(&self.server, Purpose::Transactions, clock).await?;
         if connection.version < 15 {
             return Err(SinkError::unfit(
                 format!("is on a server of version {}", connection.version),
                 "Sinks need PostgreSQL 15 or later.",
             ));
         }
-        connection.query(SETTINGS).await?;
         Ok(connection)
     }
 
@@ -147,9 +147,7 @@ impl SinkTable {
                 (format!("another session keeps writing to {table}"), None)
             }
             SinkError::Connection(error) => return error.into(),
-            SinkError::Unfit { problem, hint } => {
-                (format!("{table} {problem}"), Some(hint.to_owned()))
-            }
+            SinkError::Unfit { problem, hint } => (format!("{table} {problem}"), Some(hint)),
             SinkError::Diverged => (
                 format!("{table} {error}"),
                 Some("The sink compares all rows now.".to_owned()),
@@ -188,10 +186,8 @@ impl Sink {
     ) -> Result<(Writer<'a>, Timestamp), SinkError> {
         let table = &self.table;
         let mut connection = table.connect(run.clock).await?;
-        if !fault_injection::is("h141") {
-            slot::take(&mut connection, &table.sink, Some(run.target)).await?;
-        }
-        connection.query("begin").await?;
+        let control = TransactionControl::new(&table.sink, &connection);
+        control.begin_takeover(&mut connection, run.target).await?;
         let progress = ProgressTable::open(table, &mut connection).await?;
         let target = TargetTable::open(table, &mut connection).await?;
         let mut last = progress.lock_row(&mut connection).await?;
@@ -216,10 +212,12 @@ impl Sink {
         let epoch = progress
             .raise_epoch(&mut connection, &target, &version, upper)
             .await?;
-        connection.query("commit").await?;
+        control.commit(&mut connection).await?;
         let goes_on = version == target.version() && !self.needs_snapshot.load(Ordering::Relaxed);
         Ok((
-            Writer::new(self, run.clock, connection, target, progress, epoch),
+            Writer::new(
+                self, run.clock, connection, control, target, progress, epoch,
+            ),
             if goes_on { upper } else { 0 },
         ))
     }

@@ -10,21 +10,11 @@ use std::sync::Arc;
 use host::Clock;
 
 use super::inspect::{Found, number, one, text};
+use super::runner_lock::{LOCK_ATTEMPTS, RunnerLock};
 use super::upstream::Upstream;
 use super::wire::{Connection, Purpose};
 use crate::error::{quote_name, quote_text};
 use crate::{Error, Lsn, Position, Target};
-
-/// The first half of the lock's key, so that it differs from those of applications.
-const LOCK_CLASS: i32 = 0x636c_7573;
-/// The same for the lock that the readers of a copy share.
-const READERS_CLASS: i32 = LOCK_CLASS + 1;
-/// How often the lock is tried. Its holder may be a runner that was just replaced and connects
-/// again.
-const LOCK_ATTEMPTS: usize = 40;
-/// How long an attempt waits for the holder's end. A session whose client is frozen blocks while it
-/// says that it ends, and has to be told again.
-const END_WITHIN_MS: u32 = 300;
 
 /// Makes this session the only one that works with the slot. `target` is `None` if the source does
 /// not exist any more.
@@ -33,7 +23,7 @@ pub(super) async fn take(
     slot: &str,
     target: Option<&dyn Target>,
 ) -> Result<(), Error> {
-    let key = format!("{LOCK_CLASS}, hashtext({})", quote_text(slot));
+    let key = RunnerLock::Owner.key_sql(slot);
     let lock = format!("select pg_try_advisory_lock({key})");
     for _ in 0..LOCK_ATTEMPTS {
         let is_taken = text(&one(connection.query(&lock).await?)?, 0)? == "t";
@@ -41,10 +31,13 @@ pub(super) async fn take(
             target.verify_claim().await?;
         }
         if is_taken {
-            return end_holders(connection, READERS_CLASS, slot).await;
+            let end_readers = RunnerLock::Readers.end_holders_sql(slot);
+            return connection.query(&end_readers).await.map(drop);
         }
         tracing::info!(slot, "ending the session of an earlier runner");
-        end_holders(connection, LOCK_CLASS, slot).await?;
+        connection
+            .query(&RunnerLock::Owner.end_holders_sql(slot))
+            .await?;
     }
     Err(Error::SlotBusy {
         slot: slot.to_owned(),
@@ -55,21 +48,10 @@ pub(super) async fn take(
 /// users' ALTER TABLE and TRUNCATE waiting for ever.
 pub(super) async fn mark_reader(reader: &mut Connection, slot: &str) -> Result<(), Error> {
     let sql = format!(
-        "select pg_advisory_lock_shared({READERS_CLASS}, hashtext({}))",
-        quote_text(slot)
+        "select pg_advisory_lock_shared({})",
+        RunnerLock::Readers.key_sql(slot)
     );
     reader.query(&sql).await.map(drop)
-}
-
-/// Ends the other sessions that hold the slot's lock of this class.
-async fn end_holders(connection: &mut Connection, class: i32, slot: &str) -> Result<(), Error> {
-    let sql = format!(
-        "select pg_terminate_backend(pid, {END_WITHIN_MS}) from pg_locks where locktype = 'advisory' and granted and pid <> pg_backend_pid()
-           and database = (select oid from pg_database where datname = current_database())
-           and (classid, objid, objsubid) = ({class}::oid, (hashtext({})::bigint & 4294967295)::oid, 2)",
-        quote_text(slot)
-    );
-    connection.query(&sql).await.map(drop)
 }
 
 /// Creates the slot. Returns its position and the name of a snapshot of the database at that

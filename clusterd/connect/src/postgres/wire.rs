@@ -35,27 +35,37 @@ const MESSAGE_BYTES_MAX: usize = 256 << 20;
 const READ_BYTES: usize = 64 << 10;
 const BINARY_FORMAT: i16 = 1;
 
-/// Settings that the text forms of values depend on, and time limits that a long copy would hit.
-/// They override the defaults of the role and the database.
-const SETTINGS: &[(&str, &str)] = &[
+/// The settings that a pooler accepts at a login, and keeps apart for each of its clients.
+const LOGIN_SETTINGS: &[(&str, &str)] = &[
     ("client_encoding", "UTF8"),
     ("DateStyle", "ISO, MDY"),
-    ("IntervalStyle", "postgres"),
     ("TimeZone", "UTC"),
+];
+pub(super) const APPLICATION_NAME: &str = "clusterd";
+
+/// Settings that the text forms of values depend on, and time limits that a long copy would hit.
+/// They override the defaults of the role and the database.
+pub(super) const TRANSACTION_SETTINGS: &[(&str, &str)] = &[
+    ("IntervalStyle", "postgres"),
     ("extra_float_digits", "3"),
     ("bytea_output", "hex"),
-    ("search_path", "pg_catalog"),
     ("statement_timeout", "0"),
-    ("lock_timeout", "0"),
     ("idle_in_transaction_session_timeout", "0"),
-    ("idle_session_timeout", "0"),
-    // A serializable transaction may wait for others, and a standby refuses it.
-    ("default_transaction_isolation", "read committed"),
     // The estimates for queries about the catalog are so high that each would be compiled.
     ("jit", "off"),
     // A policy for rows then causes an error instead of an incomplete copy.
     ("row_security", "off"),
-    ("application_name", "clusterd"),
+    // From a login, PgBouncer would pass it on to clients that have no name.
+    ("application_name", APPLICATION_NAME),
+];
+
+/// Further settings of a connection that has a session of its own.
+const SESSION_SETTINGS: &[(&str, &str)] = &[
+    ("search_path", "pg_catalog"),
+    ("lock_timeout", "0"),
+    ("idle_session_timeout", "0"),
+    // A serializable transaction may wait for others, and a standby refuses it.
+    ("default_transaction_isolation", "read committed"),
 ];
 
 /// What a connection is for.
@@ -66,6 +76,9 @@ pub(super) enum Purpose {
     Replication,
     /// SQL.
     Queries,
+    /// SQL, maybe through a pooler that gives each transaction another session. The caller sets
+    /// [`TRANSACTION_SETTINGS`] in each transaction, and leaves nothing in the session.
+    Transactions,
 }
 
 /// A row of an answer, as text.
@@ -80,6 +93,8 @@ pub(super) struct Connection {
     is_encrypted: bool,
     /// The server's major version.
     pub version: u32,
+    /// The process id from the login. A pooler makes one up.
+    process_id: i32,
     input: BytesMut,
     output: BytesMut,
     clock: Arc<dyn Clock>,
@@ -102,8 +117,16 @@ impl Connection {
             let stream = reach(upstream).await?;
             let mut connection = Connection::over(upstream, stream, clock.clone()).await?;
             connection.log_in(upstream, purpose).await?;
-            // An older server would refuse a login with this setting.
-            if connection.version >= 17 {
+            if purpose == Purpose::Transactions {
+                // These also matter between transactions, where only a session of our own can have them.
+                let sql = format!(
+                    "select set_config('idle_session_timeout', '0', false), set_config('application_name', '{APPLICATION_NAME}', false)
+                     where pg_backend_pid() = {}",
+                    connection.process_id
+                );
+                connection.query(&sql).await?;
+            } else if connection.version >= 17 {
+                // An older server would refuse a login with this setting.
                 connection.query("set transaction_timeout = 0").await?;
             }
             Ok(connection)
@@ -133,6 +156,7 @@ impl Connection {
             stream,
             is_encrypted,
             version: 0,
+            process_id: 0,
             input: BytesMut::new(),
             output: BytesMut::new(),
             clock,
@@ -144,12 +168,13 @@ impl Connection {
             ("user", upstream.user.as_str()),
             ("database", &upstream.database),
         ];
-        let replication = match purpose {
-            Purpose::Replication => "database",
-            Purpose::Queries => "off",
-        };
-        let parameters = names.into_iter().chain(SETTINGS.iter().copied());
-        let parameters = parameters.chain([("replication", replication)]);
+        let mut parameters = [&names, LOGIN_SETTINGS].concat();
+        if purpose != Purpose::Transactions {
+            parameters.extend([TRANSACTION_SETTINGS, SESSION_SETTINGS].concat());
+        }
+        if purpose == Purpose::Replication {
+            parameters.push(("replication", "database"));
+        }
         frontend::startup_message(parameters, &mut self.output).map_err(invalid)?;
         self.flush().await?;
         let password = || {
@@ -158,7 +183,8 @@ impl Connection {
         };
         loop {
             match self.receive_known().await? {
-                Message::AuthenticationOk | Message::BackendKeyData(_) => {}
+                Message::AuthenticationOk => {}
+                Message::BackendKeyData(key) => self.process_id = key.process_id(),
                 Message::ReadyForQuery(_) => return Ok(()),
                 Message::AuthenticationCleartextPassword if !self.is_encrypted => {
                     return Err(Error::Login(
@@ -256,7 +282,13 @@ impl Connection {
         self.flush().await
     }
 
-    /// The number of rows that each of the sent statements has changed.
+    /// Runs the queued statements, and returns their [row counts](Connection::row_counts).
+    pub(super) async fn run_queued(&mut self) -> Result<Vec<usize>, Error> {
+        self.send_queued().await?;
+        self.row_counts().await
+    }
+
+    /// The number of rows that each of the sent statements has changed or returned.
     pub(super) async fn row_counts(&mut self) -> Result<Vec<usize>, Error> {
         let mut counts = vec![];
         loop {
@@ -266,7 +298,7 @@ impl Connection {
                     counts.push(count.and_then(|count| count.parse().ok()).unwrap_or(0));
                 }
                 Message::ReadyForQuery(_) => return Ok(counts),
-                Message::ParseComplete | Message::BindComplete => {}
+                Message::ParseComplete | Message::BindComplete | Message::DataRow(_) => {}
                 _ => {
                     return Err(Error::Protocol(
                         "unexpected answer to a statement".to_owned(),
@@ -274,6 +306,11 @@ impl Connection {
                 }
             }
         }
+    }
+
+    /// Skips the rest of an answer that has reported an error.
+    pub(super) async fn recover(&mut self) -> Result<(), Error> {
+        self.row_counts().await.map(drop)
     }
 
     /// Begins COPY ... FROM STDIN. Its data follows by [`Connection::send_data`].
@@ -381,7 +418,7 @@ impl Connection {
     }
 
     /// The next message, if it has arrived as a whole. Reports of errors become errors; after one
-    /// the connection is not used any more.
+    /// the connection needs [`Connection::recover`].
     fn parse(&mut self) -> Result<Option<Incoming>, Error> {
         loop {
             let Some(header) = Header::parse(&self.input).map_err(invalid)? else {

@@ -7,15 +7,15 @@ use crate::sink_checks::{sink_status, soon_stalled};
 use crate::support::node::{all, column, refusal, run};
 use crate::support::wait::{PATIENCE, soon};
 
-const ROWS: &str = "select id, v from t order by id";
+pub(super) const ROWS: &str = "select id, v from t order by id";
 
-fn sink(name: &str, from: &str, options: &str) -> String {
+pub(super) fn sink(name: &str, from: &str, options: &str) -> String {
     format!(
         "create sink {name} from {from} into postgres connection pg ({options}) key (id) envelope upsert"
     )
 }
 
-async fn soon_same(sql: &Sql, target: &Sql, query: &str) {
+pub(super) async fn soon_same(sql: &Sql, target: &Sql, query: &str) {
     let query = format!("select coalesce(md5(string_agg(q::text, ' ')), '') from ({query}) q");
     let expected = column(sql, &query).await;
     if let Err(error) = target

@@ -16,6 +16,7 @@ use repr::format::to_text;
 use repr::{Diff, FormatCtx, Row};
 
 use super::SinkError;
+use super::exchange::reinsert_sql;
 use super::table::TargetTable;
 
 /// The size of the rows of one statement. PostgreSQL unpacks its arrays in memory.
@@ -27,13 +28,17 @@ const STATEMENT_ROWS: usize = 1000;
 enum Operation {
     Delete,
     Update,
+    /// An UPDATE of several rows that changes the values of a further unique index.
+    UpdateUnique,
+    /// The same by a DELETE and an INSERT.
+    Reinsert,
     Insert,
 }
 
 /// Rows that one statement writes.
 pub(super) struct RowGroup {
     operation: Operation,
-    /// The columns of the key that are NULL.
+    /// The columns of the key that are NULL: in all rows, or in some if rows may exchange values.
     nulls: Vec<usize>,
     /// The columns that an UPDATE sets. The server would store an unchanged large value again.
     changed: BTreeSet<usize>,
@@ -76,29 +81,31 @@ pub(super) fn group(
         );
         let alike = groups.entry((operation, nulls.clone())).or_default();
         if !alike.last().is_some_and(has_room) {
-            alike.push(RowGroup {
-                operation,
-                nulls,
-                changed: BTreeSet::new(),
-                rows: vec![],
-                bytes: 0,
-            });
+            alike.push(RowGroup::new(operation, nulls));
         }
         alike.last_mut().expect("there is a group").push(row, old);
     };
+    let mut unique_updates = vec![];
     for of_key in keyed.chunk_by_mut(|a, b| a.0 == b.0) {
         match of_key {
             [(_, old, -1)] => add(Operation::Delete, old, None),
             [(_, new, 1)] => add(Operation::Insert, new, None),
             [(_, old, -1), (_, new, 1)] | [(_, new, 1), (_, old, -1)] => {
-                if table.reinserts() {
-                    add(Operation::Delete, old, None);
-                    add(Operation::Insert, new, None);
+                if table.unique_indexes().are_changed(old, new) {
+                    unique_updates.push((old.clone(), new.clone()));
                 } else {
                     add(Operation::Update, new, Some(old));
                 }
             }
             several => return Err(not_unique(table, &several[0].1)),
+        }
+    }
+    match &mut unique_updates[..] {
+        [] => {}
+        [(old, new)] => add(Operation::Update, new, Some(old)),
+        _ => {
+            let group = RowGroup::of_unique_updates(table, unique_updates);
+            groups.insert((group.operation, vec![]), vec![group]);
         }
     }
     Ok(groups.into_values().flatten().collect())
@@ -120,6 +127,44 @@ pub(super) fn not_unique(table: &TargetTable<'_>, row: &Row) -> SinkError {
 }
 
 impl RowGroup {
+    fn new(operation: Operation, nulls: Vec<usize>) -> RowGroup {
+        RowGroup {
+            operation,
+            nulls,
+            changed: BTreeSet::new(),
+            rows: vec![],
+            bytes: 0,
+        }
+    }
+
+    /// Any two of these rows may exchange values, so one statement has to write them all.
+    fn of_unique_updates(table: &TargetTable<'_>, updates: Vec<(Row, Row)>) -> RowGroup {
+        let operation = if table.unique_indexes().are_exchanged(&updates) {
+            Operation::Reinsert
+        } else {
+            Operation::UpdateUnique
+        };
+        let mut nulls = table.key().to_vec();
+        nulls.retain(|at| updates.iter().any(|(_, new)| new.column(*at).is_null()));
+        let mut group = RowGroup::new(operation, nulls);
+        for (old, new) in updates {
+            group.push(new, Some(&old));
+        }
+        group
+    }
+
+    /// Whether the rows have to be [reinserted](RowGroup::reinserted) if an index refuses them.
+    pub fn may_exchange_values(&self) -> bool {
+        self.operation == Operation::UpdateUnique
+    }
+
+    pub fn reinserted(self) -> RowGroup {
+        RowGroup {
+            operation: Operation::Reinsert,
+            ..self
+        }
+    }
+
     fn push(&mut self, row: Row, old: Option<&Row>) {
         if let Some(old) = old {
             let (mut before, mut after) = (old.iter(), row.iter());
@@ -138,7 +183,7 @@ impl RowGroup {
     /// The statement and its parameters.
     pub fn statement(&self, table: &TargetTable<'_>) -> (String, Vec<BytesMut>) {
         let mut sent = table.all_columns();
-        if self.operation != Operation::Insert {
+        if !matches!(self.operation, Operation::Insert | Operation::Reinsert) {
             sent.retain(|at| table.key().contains(at) || self.changed.contains(at));
         }
         let params = Vec::from_iter(sent.iter().zip(1..).map(|(at, number)| {
@@ -151,25 +196,33 @@ impl RowGroup {
         let from = format!("unnest({}) s ({names})", params.join(", "));
         let value = |at, name: &str| format!("s.{name}::{}", table.type_name(at));
         let same_key = table.list(table.key(), " and ", |at, name| {
-            if self.nulls.contains(&at) {
-                format!("t.{name} is null")
+            let is_equal = format!("t.{name} = {}", value(at, &name));
+            if !self.nulls.contains(&at) {
+                is_equal
+            } else if matches!(
+                self.operation,
+                Operation::UpdateUnique | Operation::Reinsert
+            ) {
+                format!("({is_equal} or t.{name} is null and s.{name} is null)")
             } else {
-                format!("t.{name} = {}", value(at, &name))
+                format!("t.{name} is null")
             }
         });
+        let values = || table.list(&sent, ", ", |at, name| value(at, &name));
         let sql = match self.operation {
             Operation::Delete => format!("delete from {name} t using {from} where {same_key}"),
-            Operation::Update => {
+            Operation::Update | Operation::UpdateUnique => {
                 let changed = Vec::from_iter(self.changed.iter().copied());
                 let set = table.list(&changed, ", ", |at, name| {
                     format!("{name} = {}", value(at, &name))
                 });
                 format!("update {name} t set {set} from {from} where {same_key}")
             }
-            Operation::Insert => {
-                let values = table.list(&sent, ", ", |at, name| value(at, &name));
-                format!("insert into {name} ({names}) select {values} from {from}")
-            }
+            Operation::Reinsert => reinsert_sql(table, &from, &same_key, &values()),
+            Operation::Insert => format!(
+                "insert into {name} ({names}) select {} from {from}",
+                values()
+            ),
         };
         (sql, self.arrays(table, &sent))
     }

@@ -8,6 +8,7 @@ use bytes::{BufMut, BytesMut};
 use repr::{Row, Timestamp};
 
 use super::SinkError;
+use super::exchange::{reinsert_sql, try_update};
 use super::table::TargetTable;
 use super::values::ColumnEncoder;
 use crate::Error;
@@ -26,6 +27,7 @@ pub(super) struct SnapshotCopy {
     /// The time of the first row.
     time: Option<Timestamp>,
     rows: usize,
+    has_null_keys: bool,
     is_binary: bool,
     unsent: BytesMut,
 }
@@ -59,6 +61,7 @@ impl SnapshotCopy {
             is_staged,
             time: None,
             rows: 0,
+            has_null_keys: false,
             is_binary,
             unsent: header.into(),
         })
@@ -91,6 +94,8 @@ impl SnapshotCopy {
             self.unsent.put_u8(b'\n');
         }
         self.rows += 1;
+        self.has_null_keys |=
+            self.is_staged && table.key().iter().any(|at| row.column(*at).is_null());
         if self.unsent.len() >= MESSAGE_BYTES {
             connection.send_data(&self.unsent).await?;
             self.unsent.clear();
@@ -107,10 +112,9 @@ impl SnapshotCopy {
         connection.end_copy_in().await
     }
 
-    /// Also ends the transaction.
-    pub async fn roll_back(mut self, connection: &mut Connection) -> Result<(), Error> {
-        self.end_data(connection).await?;
-        connection.query("rollback").await.map(drop)
+    /// Ends the COPY, so that the transaction can be rolled back.
+    pub async fn abandon(mut self, connection: &mut Connection) -> Result<(), Error> {
+        self.end_data(connection).await.map(drop)
     }
 
     pub async fn finish(
@@ -120,10 +124,7 @@ impl SnapshotCopy {
     ) -> Result<(), SinkError> {
         let mut stored = self.end_data(connection).await?;
         if self.is_staged {
-            stored = number(
-                &one(connection.query_unlimited(&merge_sql(table)).await?)?,
-                0,
-            )?;
+            stored = merge(table, self.has_null_keys, connection).await?;
         }
         if stored != self.rows {
             return Err(SinkError::unfit(
@@ -135,31 +136,56 @@ impl SnapshotCopy {
     }
 }
 
-/// Rows with NULL in their keys match none, so they are deleted and inserted.
-fn merge_sql(table: &TargetTable<'_>) -> String {
+/// Writes the differences between the staged rows and the table. Returns its number of rows.
+async fn merge(
+    table: &TargetTable<'_>,
+    has_null_keys: bool,
+    connection: &mut Connection,
+) -> Result<usize, Error> {
     let (name, all) = (table.name(), table.all_columns());
     let (names, key) = (table.names(&all), table.names(table.key()));
-    let same_key = table.list(table.key(), " and ", |_, name| {
-        format!("t.{name} = s.{name}")
-    });
+    let values =
+        |of: &str, columns: &[usize]| table.list(columns, ", ", |_, name| format!("{of}.{name}"));
     // Some types have no equality, and that of others hides differences.
-    let [old, new] = ["t", "s"].map(|of| {
+    let same_text = |columns: &[usize]| {
         format!(
-            "row({})",
-            table.list(&all, ", ", |_, name| format!("{of}.{name}"))
+            "row({})::text = row({})::text",
+            values("t", columns),
+            values("s", columns)
         )
-    });
-    let stays = if table.reinserts() {
-        format!("{same_key} and {old}::text = {new}::text")
-    } else {
-        same_key.clone()
     };
-    format!(
+    // The server could join by IS NOT DISTINCT FROM only in a nested loop.
+    let same_key = if has_null_keys {
+        same_text(table.key())
+    } else {
+        table.list(table.key(), " and ", |_, name| {
+            format!("t.{name} = s.{name}")
+        })
+    };
+    let differs_in = |columns: &[usize]| format!("{same_key} and not {}", same_text(columns));
+    let (from, new) = (format!("{STAGING_TABLE} s"), values("s", &all));
+    let delete = format!(
         "create unique index key_of_the_sink on {STAGING_TABLE} ({key}) nulls not distinct;
          analyze {STAGING_TABLE};
-         delete from {name} t where not exists (select from {STAGING_TABLE} s where {stays});
-         update {name} t set ({names}) = {new} from {STAGING_TABLE} s where {same_key} and {old}::text <> {new}::text;
-         insert into {name} ({names}) select * from {STAGING_TABLE} s where not exists (select from {name} t where {same_key});
+         delete from {name} t where not exists (select from {from} where {same_key})"
+    );
+    connection.query_unlimited(&delete).await?;
+    let update = format!(
+        "update {name} t set ({names}) = row({new}) from {from} where {}",
+        differs_in(&all)
+    );
+    let unique = table.unique_indexes().columns();
+    if unique.is_empty() {
+        connection.query_unlimited(&update).await?;
+    } else if try_update(connection, &update, &[]).await?.is_none() {
+        let reinsert = reinsert_sql(table, &from, &differs_in(&unique), &new);
+        connection
+            .query_unlimited(&format!("{reinsert}; {update}"))
+            .await?;
+    }
+    let insert = format!(
+        "insert into {name} ({names}) select * from {from} where not exists (select from {name} t where {same_key});
          select count(*) from {name}"
-    )
+    );
+    number(&one(connection.query_unlimited(&insert).await?)?, 0)
 }

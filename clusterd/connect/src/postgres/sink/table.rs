@@ -1,7 +1,9 @@
 //! Creates the table of a sink, or checks that an existing one can hold the relation's rows.
 
-use repr::{Row, SqlType};
+use repr::Row;
 
+use super::exchange::UniqueIndexes;
+use super::types::{TypeFit, portable};
 use super::values::ColumnEncoder;
 use super::{SinkColumn, SinkError, SinkTable};
 use crate::Error;
@@ -10,14 +12,13 @@ use crate::postgres::inspect::{number, one, text};
 use crate::postgres::wire::{Connection, TextRow};
 
 /// For each column: name, type and modifier below a domain, the type's name without and with its
-/// modifier, whether the server computes it, whether an INSERT has to give it, and its number.
+/// modifier, whether the server computes it, whether an INSERT has to give it, its number, and
+/// whether it has a generation expression.
 const COLUMNS: &str = "
     select attname, coalesce(nullif(typbasetype, 0), atttypid), greatest(atttypmod, typtypmod),
         format_type(coalesce(nullif(typbasetype, 0), atttypid), -1), format_type(atttypid, atttypmod),
-        attgenerated <> '' or attidentity = 'a', attnotnull and not atthasdef and attidentity = '', attnum
+        attgenerated <> '' or attidentity = 'a', attnotnull and not atthasdef and attidentity = '', attnum, attgenerated <> ''
     from pg_attribute join pg_type t on t.oid = atttypid where attnum > 0 and not attisdropped and attrelid =";
-/// The OIDs of types that users and extensions make begin here.
-const FIRST_USER_OID: u32 = 16384;
 const COLUMNS_HINT: &str = "Alter the table there, or change the columns in a materialized view.";
 
 /// The table as the server has it.
@@ -30,7 +31,11 @@ pub(super) struct TargetTable<'a> {
     encoders: Vec<ColumnEncoder>,
     /// See [`fingerprint_sql`].
     fingerprint: String,
-    reinserts: bool,
+    /// The places of the columns whose type there cannot hold all values.
+    narrow_columns: Vec<usize>,
+    /// The quoted names of the columns that the sink does not write, except generated ones.
+    other_columns: Vec<String>,
+    unique_indexes: UniqueIndexes,
     refers_to_itself: bool,
 }
 
@@ -75,7 +80,9 @@ impl<'a> TargetTable<'a> {
             fingerprint: text(&found, 1)?,
             types: vec![],
             encoders: vec![],
-            reinserts: false,
+            narrow_columns: vec![],
+            other_columns: vec![],
+            unique_indexes: UniqueIndexes::default(),
             refers_to_itself: false,
         };
         let numbers = table.read_columns(connection).await?;
@@ -94,7 +101,7 @@ impl<'a> TargetTable<'a> {
             vec![],
         );
         let unfit = |problem| Err(SinkError::unfit(problem, COLUMNS_HINT));
-        for SinkColumn { name, ty, .. } in &self.definition.columns {
+        for (place, SinkColumn { name, ty, .. }) in self.definition.columns.iter().enumerate() {
             let Some(at) = found
                 .iter()
                 .position(|row| text(row, 0).is_ok_and(|found| found == *name))
@@ -102,12 +109,17 @@ impl<'a> TargetTable<'a> {
                 return unfit(format!("has no column {name:?}"));
             };
             let row = found.swap_remove(at);
-            if !holds(number(&row, 1)?, number(&row, 2)?, ty) {
-                return unfit(format!(
-                    "has type {} for column {name:?}, whose values have type {}",
-                    text(&row, 4)?,
-                    ty.pg_name()
-                ));
+            match TypeFit::of(number(&row, 1)?, number(&row, 2)?, ty) {
+                TypeFit::Wide => {}
+                TypeFit::Narrow => self.narrow_columns.push(place),
+                TypeFit::Lossy => {
+                    let problem = format!(
+                        "has type {} for column {name:?}, whose values have type {}",
+                        text(&row, 4)?,
+                        ty.pg_name()
+                    );
+                    return Err(SinkError::unfit(problem, self.retyping_hint(&[place])));
+                }
             }
             if is_true(&row, 5)? {
                 return unfit(format!("generates column {name:?} itself"));
@@ -123,8 +135,29 @@ impl<'a> TargetTable<'a> {
                     text(row, 0)?
                 ));
             }
+            if !is_true(row, 8)? {
+                self.other_columns.push(quote_name(&text(row, 0)?));
+            }
         }
         Ok(numbers)
+    }
+
+    /// Advice for a value that is too large, if a column is narrower than the sink's.
+    pub fn widening_hint(&self) -> Option<String> {
+        (!self.narrow_columns.is_empty()).then(|| self.retyping_hint(&self.narrow_columns))
+    }
+
+    fn retyping_hint(&self, columns: &[usize]) -> String {
+        let actions = self.list(columns, ", ", |at, name| {
+            format!(
+                "ALTER {name} TYPE {}",
+                portable(&self.columns()[at].ty).pg_name()
+            )
+        });
+        format!(
+            "Cast the values in a materialized view, or run there: ALTER TABLE {} {actions}",
+            self.name
+        )
     }
 
     async fn read_keys(
@@ -142,16 +175,11 @@ impl<'a> TargetTable<'a> {
         );
         let sql = format!(
             "select count(*) filter (where columns @> key and columns <@ key and indisunique and indisvalid and indpred is null) > 0,
-                 (count(*) filter (where not columns @> key and columns && '{{0,{}}}' and indimmediate) > 0
-                     or exists (select from pg_partition_tree({oid}) join pg_index on indrelid = relid
-                         where level > 0 and indisunique and pg_partition_root(indexrelid) is null))
-                     and not exists (select from pg_constraint where confrelid = {oid}),
                  exists (select from pg_constraint where conrelid = {oid} and confrelid = {oid} and confdeltype in ('c', 'n', 'd')),
                  exists (select from pg_constraint where conrelid = {oid} and confrelid = {oid}
                      and not (condeferrable and confdeltype = 'a' and confupdtype = 'a'))
              from pg_index, lateral (select (indkey::int2[])[0:indnkeyatts - 1] as columns, '{{{key}}}'::int2[] as key) c
-             where indrelid = {oid} and (indisunique or indisexclusion)",
-            numbers.join(",")
+             where indrelid = {oid}"
         );
         let found = one(connection.query(&sql).await?)?;
         if !is_true(&found, 0)? {
@@ -160,14 +188,14 @@ impl<'a> TargetTable<'a> {
                 "Add a primary key or a UNIQUE constraint there.",
             ));
         }
-        if is_true(&found, 2)? {
+        if is_true(&found, 1)? {
             return Err(SinkError::unfit(
                 "has a foreign key to itself that changes rows",
                 "Make it NO ACTION and DEFERRABLE.",
             ));
         }
-        self.refers_to_itself = is_true(&found, 3)?;
-        self.reinserts = is_true(&found, 1)?;
+        self.refers_to_itself = is_true(&found, 2)?;
+        self.unique_indexes = UniqueIndexes::read(self.definition, oid, connection).await?;
         Ok(())
     }
 
@@ -251,10 +279,12 @@ impl<'a> TargetTable<'a> {
         &self.types[column]
     }
 
-    /// Whether a changed row is deleted and inserted. An UPDATE in which rows exchange the values
-    /// of a further unique index would fail.
-    pub fn reinserts(&self) -> bool {
-        self.reinserts
+    pub fn other_columns(&self) -> &[String] {
+        &self.other_columns
+    }
+
+    pub fn unique_indexes(&self) -> &UniqueIndexes {
+        &self.unique_indexes
     }
 
     /// A sort key that puts rows roughly in the order of the key's index. The server then finds the
@@ -336,50 +366,16 @@ fn create_sql(table: &SinkTable, name: &str) -> String {
         )
     }));
     let key = table.key.iter().map(|at| &table.columns[*at]);
-    let constraint = if key.clone().any(|column| column.nullable) {
-        "unique nulls not distinct"
+    // The server refuses to update a published table that has no replica identity.
+    let (constraint, identity) = if key.clone().any(|column| column.nullable) {
+        ("unique nulls not distinct", "full")
     } else {
-        "primary key"
+        ("primary key", "default")
     };
     let key = Vec::from_iter(key.map(|column| quote_name(&column.name)));
     format!(
-        "create table {name} ({}, {constraint} ({}))",
+        "create table {name} ({}, {constraint} ({})); alter table {name} replica identity {identity}",
         columns.join(", "),
         key.join(", ")
     )
-}
-
-/// A type of every PostgreSQL server that reads the text of these values.
-fn portable(ty: &SqlType) -> SqlType {
-    match ty {
-        SqlType::Array(element) => portable(element).array_of(),
-        SqlType::MzTimestamp => SqlType::Numeric(None),
-        SqlType::Citext | SqlType::Unknown => SqlType::Text,
-        SqlType::Char(None) => SqlType::Text,
-        SqlType::Bit(None) => SqlType::VarBit(None),
-        _ if ty.is_declared() || ty.category() == 'P' => SqlType::Text,
-        _ if ty.typname().starts_with("reg") => SqlType::Oid,
-        _ => ty.clone(),
-    }
-}
-
-/// Whether a column of the server's type stores each value unchanged or refuses it. `varchar(n)`
-/// passes, although it cuts trailing spaces beyond its length.
-fn holds(oid: u32, typmod: i32, ty: &SqlType) -> bool {
-    use SqlType::{Int16, Int32, Int64, Numeric, Text, Varchar};
-    let is_same = |ty: &SqlType| oid == ty.oid() && [-1, ty.typmod()].contains(&typmod);
-    let sent = portable(ty);
-    if oid >= FIRST_USER_OID {
-        // An enum, for example, reads its own text.
-        return sent.element().unwrap_or(sent) == Text;
-    }
-    match (&sent, SqlType::from_oid(oid, typmod)) {
-        _ if is_same(ty) || is_same(&sent) => true,
-        (Int16 | Int32 | Int64, Some(Numeric(digits))) => {
-            digits.is_none_or(|digits| digits.scale >= 0)
-        }
-        (Int16 | Int32 | Int64, Some(Int16 | Int32 | Int64))
-        | (Text | Varchar(_), Some(Text | Varchar(_))) => true,
-        (_, _) => false,
-    }
 }

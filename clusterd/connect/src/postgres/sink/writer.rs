@@ -7,10 +7,12 @@ use std::time::Duration;
 use host::{BoxFuture, Clock, Instant};
 use repr::{Diff, Row, Timestamp};
 
-use super::changes::{group, not_unique};
+use super::changes::{RowGroup, group, not_unique};
 use super::copy::SnapshotCopy;
+use super::exchange;
 use super::progress::ProgressTable;
 use super::table::TargetTable;
+use super::transaction::TransactionControl;
 use super::{Sink, SinkError};
 use crate::postgres::wire::Connection;
 use crate::sink::{Batch, BatchEnd, SinkWriter, WriteOutcome};
@@ -29,6 +31,7 @@ pub(super) struct Writer<'a> {
     sink: &'a Sink,
     clock: &'a Arc<dyn Clock>,
     connection: Connection,
+    control: TransactionControl<'a>,
     table: TargetTable<'a>,
     progress: ProgressTable<'a>,
     epoch: u64,
@@ -43,6 +46,7 @@ impl<'a> Writer<'a> {
         sink: &'a Sink,
         clock: &'a Arc<dyn Clock>,
         connection: Connection,
+        control: TransactionControl<'a>,
         table: TargetTable<'a>,
         progress: ProgressTable<'a>,
         epoch: u64,
@@ -51,6 +55,7 @@ impl<'a> Writer<'a> {
             sink,
             clock,
             connection,
+            control,
             table,
             progress,
             epoch,
@@ -86,7 +91,9 @@ impl<'a> Writer<'a> {
         self.commit(updates.map(|(_, row, diff)| (row, diff)), batch.upper)
             .await?;
         if self.clock.now().since(self.loop_checked_at) >= LOOP_CHECK_PERIOD {
+            self.control.begin_check(&mut self.connection).await?;
             self.table.check_not_followed(&mut self.connection).await?;
+            self.control.commit(&mut self.connection).await?;
             self.loop_checked_at = self.clock.now();
         }
         Ok(WriteOutcome::Committed)
@@ -94,11 +101,11 @@ impl<'a> Writer<'a> {
 
     async fn begin_copy(&mut self) -> Result<(), Error> {
         if let Some(copy) = self.copy.take() {
-            copy.roll_back(&mut self.connection).await?;
+            copy.abandon(&mut self.connection).await?;
+            self.control.roll_back(&mut self.connection).await?;
         }
-        self.connection
-            .query("begin; set constraints all deferred")
-            .await?;
+        self.control.queue_begin(&mut self.connection)?;
+        self.connection.run_queued().await?;
         self.copy = Some(SnapshotCopy::begin(&self.table, &mut self.connection).await?);
         self.copy_began = Some(self.clock.now());
         Ok(())
@@ -116,16 +123,21 @@ impl<'a> Writer<'a> {
         }
         let (mut expected, mut counts, mut queued_bytes) = (vec![], vec![], 0);
         if self.copy_began.is_none() {
-            for statement in ["begin", "set constraints all deferred"] {
-                self.connection.queue(statement, &[])?;
-                expected.push(0);
-            }
+            expected = self.control.queue_begin(&mut self.connection)?;
         }
         let mut is_running = false;
         for rows in group(&self.table, updates)? {
+            expected.push(rows.row_count());
+            if rows.may_exchange_values() {
+                if std::mem::take(&mut is_running) {
+                    counts.extend(self.connection.row_counts().await?);
+                }
+                counts.extend(self.connection.run_queued().await?);
+                counts.extend(self.update_or_reinsert(rows).await?);
+                continue;
+            }
             let (sql, params) = rows.statement(&self.table);
             self.connection.queue(&sql, &params)?;
-            expected.push(rows.row_count());
             queued_bytes += params.iter().map(|param| param.len()).sum::<usize>();
             if queued_bytes > QUEUED_BYTES {
                 // The server reads nothing during a statement, and a full socket would time out. So only the
@@ -141,18 +153,27 @@ impl<'a> Writer<'a> {
             counts.extend(self.connection.row_counts().await?);
         }
         self.connection.queue(&advance, &[])?;
-        self.connection.send_queued().await?;
-        counts.extend(self.connection.row_counts().await?);
+        counts.extend(self.connection.run_queued().await?);
         if counts.pop() != Some(1) {
             return Err(SinkError::Fenced);
         }
         if counts != expected {
             return Err(SinkError::Diverged);
         }
-        self.connection.query_unlimited("commit").await?;
+        self.control.commit(&mut self.connection).await?;
         self.copy_began = None;
         self.sink.needs_snapshot.store(false, Ordering::Relaxed);
         Ok(())
+    }
+
+    async fn update_or_reinsert(&mut self, rows: RowGroup) -> Result<Vec<usize>, Error> {
+        let (sql, params) = rows.statement(&self.table);
+        if let Some(counts) = exchange::try_update(&mut self.connection, &sql, &params).await? {
+            return Ok(counts);
+        }
+        let (sql, params) = rows.reinserted().statement(&self.table);
+        self.connection.queue(&sql, &params)?;
+        self.connection.run_queued().await
     }
 
     /// The next attempt adds later changes, which may mend a refused row. If it has no room for
@@ -172,7 +193,11 @@ impl<'a> Writer<'a> {
         self.sink
             .needs_snapshot
             .fetch_or(has_diverged || is_of_row && is_full, Ordering::Relaxed);
+        let is_overflow = matches!(&error, SinkError::Connection(Error::Server(error)) if ["22001", "22003"].contains(&&*error.sqlstate));
         let mut failure = self.sink.table.failure(error);
+        if is_overflow {
+            failure.hint = self.table.widening_hint().or(failure.hint);
+        }
         if let Some(began) = self.copy_began.filter(|_| is_of_row) {
             failure.kind = FailureKind::RetryAfter(
                 (self.clock.now().since(began) * COPY_PAUSE_FACTOR).min(COPY_PAUSE_MAX),

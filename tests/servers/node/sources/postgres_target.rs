@@ -1,0 +1,173 @@
+//! A sink to PostgreSQL shares its table and its server with an application.
+
+use super::connected;
+use super::postgres_sink::{ROWS, sink, soon_same};
+use crate::sink_checks::{sink_status, soon_stalled};
+use crate::support::node::{all, column, refusal, run};
+use crate::support::wait::until;
+
+#[test]
+fn a_sink_leaves_nothing_in_the_session_of_a_pooler() {
+    run(async {
+        let (server, _, _node, sql) = connected("").await;
+        let (_pooler, pool) = server.start_pooler();
+        until("the pooler listens", async || pool.connect().await.is_ok()).await;
+        let application = pool.connect().await.expect("a session");
+        let session =
+            "select pg_backend_pid(), (select count(*) from pg_locks where locktype = 'advisory'),
+            string_agg(name || '=' || setting, ' ' order by name) from pg_settings";
+        let before = column(&application, session).await;
+        all(&sql, &[
+            &format!("alter connection pg set (port {})", pool.port),
+            "create table t (id int primary key, v int unique); insert into t values (1, 1), (2, 2)",
+        ]).await;
+        for change in [
+            &sink("s", "t", "table 't'"),
+            "update t set v = 3 - v",
+            "insert into t values (3, 3)",
+        ] {
+            all(&sql, &[change]).await;
+            until("the table exists", async || {
+                application.run(ROWS).await.is_ok()
+            })
+            .await;
+            soon_same(&sql, &application, ROWS).await;
+            assert_eq!(column(&application, session).await, before);
+        }
+        // The next runner takes over while the application has the session of its predecessor.
+        all(&application, &["begin"]).await;
+        all(
+            &sql,
+            &[
+                &format!("alter connection pg set (port {})", server.port),
+                "delete from t where id = 1",
+            ],
+        )
+        .await;
+        soon_same(&sql, &application, ROWS).await;
+        all(&application, &["commit"]).await;
+    });
+}
+
+#[test]
+fn a_runner_ends_the_open_transaction_of_its_predecessor() {
+    run(async {
+        let (server, _, _node, sql) = connected("create table t (id int primary key, v int); create sequence attempts;
+            create function hang() returns trigger language plpgsql as $$begin perform pg_sleep(600) where nextval('attempts') = 1; return null; end$$;
+            create trigger hang after insert on t for each row execute function hang()").await;
+        let target = server.target().connect().await.expect("a session");
+        all(
+            &sql,
+            &[
+                "create table t (id int primary key, v int); insert into t values (1)",
+                &sink("s", "t", "table 't'"),
+            ],
+        )
+        .await;
+        until("the write hangs", async || {
+            column(&target, "select is_called from attempts").await == "t"
+        })
+        .await;
+        all(&sql, &["alter sink s rename to restarted"]).await;
+        soon_same(&sql, &target, ROWS).await;
+    });
+}
+
+#[test]
+fn updates_keep_other_columns_and_delete_only_for_an_exchange() {
+    run(async {
+        let (server, _, _node, sql) = connected("create table t (id int unique nulls not distinct, v text, rank int unique, n int,
+                note text, number int generated always as identity, twice int generated always as (2 * n) stored);
+            create unique index on t (lower(v));
+            insert into t values (1, 'b', 1, 0, 'one'), (2, 'a', 2, 0, 'two'), (3, 'c', 3, 9, 'three'), (null, 'd', 4, 0, 'none');
+            create table writes (what text);
+            create function log() returns trigger language plpgsql as 'begin insert into writes values (concat(left(tg_op, 1), old.id)); return null; end';
+            create trigger log after update or delete on t for each row execute function log()").await;
+        let target = server.target().connect().await.expect("a session");
+        all(
+            &sql,
+            &[
+                "create table t (id int, v text, rank int, n int);
+            insert into t values (1, 'a', 1, 0), (2, 'b', 2, 0), (3, 'c', 3, 0), (null, 'd', 4, 0)",
+            ],
+        )
+        .await;
+        let create = sink("s", "t", "table 't', replace rows").replace("(id)", "(id) not enforced");
+        let writes = "with taken as (delete from writes returning what) table taken order by 1";
+        for (change, expected) in [
+            (&*create, "D1 D2 U3"),
+            ("update t set n = 1", "U U1 U2 U3"),
+            ("update t set rank = rank + 10, v = v || v", "U U1 U2 U3"),
+            (
+                "update t set rank = 25 - rank where rank in (11, 14); update t set n = 2 where id = 2",
+                "D D1 U2",
+            ),
+            (
+                "update t set v = case id when 1 then 'BB' else 'AA' end where id < 3",
+                "D1 D2",
+            ),
+        ] {
+            all(&sql, &[change]).await;
+            soon_same(&sql, &target, "select id, v, rank, n from t order by id").await;
+            assert_eq!(column(&target, writes).await, expected, "{change}");
+            assert_eq!(
+                column(&target, "select note, number from t order by id").await,
+                "one|1 two|2 three|3 none|4"
+            );
+        }
+    });
+}
+
+#[test]
+fn a_created_table_can_be_published() {
+    run(async {
+        let (server, _, _node, sql) = connected("create publication other for all tables").await;
+        let target = server.target().connect().await.expect("a session");
+        all(
+            &sql,
+            &[
+                "create table base (id int); insert into base values (1), (null)",
+                "create materialized view t as select id, count(*) as v from base group by id",
+            ],
+        )
+        .await;
+        for change in [&sink("s", "t", "table 't'"), "update base set id = null"] {
+            all(&sql, &[change]).await;
+            soon_same(&sql, &target, ROWS).await;
+        }
+    });
+}
+
+#[test]
+fn columns_may_be_wider_or_narrower_but_never_round() {
+    run(async {
+        let (server, _, _node, sql) = connected("create table t (id int primary key, v numeric(14, 1), at timestamp(2), tags text[], f float8)").await;
+        let target = server.target().connect().await.expect("a session");
+        all(&sql, &["create table t (id bigint primary key, v numeric(10, 2), at timestamp(3), tags varchar(5)[], f real);
+            insert into t values (1, 2.55, '2020-01-01 00:00:00.123', '{a}', 0.5)"]).await;
+        let create = sink("s", "t", "table 't'");
+        for (advice, remedy) in [
+            (
+                "ALTER \"v\" TYPE numeric(10,2)",
+                "alter table t alter v type numeric(14, 2)",
+            ),
+            (
+                "ALTER \"at\" TYPE timestamp(3)",
+                "alter table t alter at type timestamp(6)",
+            ),
+        ] {
+            let error = refusal(&sql, &create).await;
+            assert!(error.contains(advice), "{error}");
+            all(&target, &[remedy]).await;
+        }
+        all(&sql, &[&create]).await;
+        soon_same(&sql, &target, "table t").await;
+        all(&sql, &["update t set id = 5000000000"]).await;
+        soon_stalled(&sql, "out of range").await;
+        let hint = column(&sql, &sink_status("hint", "s")).await;
+        let remedy = "ALTER TABLE \"public\".\"t\" ALTER \"id\" TYPE bigint";
+        assert!(hint.ends_with(remedy), "{hint}");
+        all(&target, &[remedy]).await;
+        soon_same(&sql, &target, "table t").await;
+    });
+}
