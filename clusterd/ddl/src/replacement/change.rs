@@ -12,6 +12,7 @@ use executor::transaction::catalog_ops::has_other_dataflow;
 use plan::Dataflow;
 use planner::plans::CreateDataflowPlan;
 use planner::statement::definition::declared::index_form;
+use planner::statement::definition::keys::is_unique_key;
 use repr::error::Result;
 use repr::{GlobalId, Notice, SqlError, SqlState};
 use session::Attempt;
@@ -50,9 +51,13 @@ impl Change {
         };
         let ops = replace_view(catalog, &view, &maker)?;
         let items: Vec<Arc<Item>> = ops.into_iter().filter_map(updated).collect();
+        let mut replaced = catalog.clone();
+        for item in &items {
+            replaced.items.put(Arc::clone(item));
+        }
         items
             .iter()
-            .try_for_each(|item| check_readers(catalog, item))?;
+            .try_for_each(|item| check_readers(catalog, &replaced, item))?;
         let rebuilt = items
             .iter()
             .filter(|item| has_other_dataflow(catalog, item));
@@ -119,7 +124,7 @@ impl Change {
 
 /// Refuses a materialized view's new definition if it lacks a key that a UNIQUE index or a sink
 /// has, or may have NULLs or further fields that a sink cannot send.
-fn check_readers(catalog: &Catalog, new: &Item) -> Result<()> {
+fn check_readers(catalog: &Catalog, replaced: &Catalog, new: &Item) -> Result<()> {
     let old = catalog.item(new.id).map(|old| &old.kind);
     let (Some(ItemKind::MaterializedView(before)), ItemKind::MaterializedView(after)) =
         (old, &new.kind)
@@ -155,7 +160,11 @@ fn check_readers(catalog: &Catalog, new: &Item) -> Result<()> {
         else {
             continue;
         };
-        if encoding.envelope == Envelope::Upsert && loses_key(&encoding.key) {
+        let has_key = |catalog: &Catalog| {
+            let view = catalog.item(new.id);
+            view.is_some_and(|view| is_unique_key(catalog, view, &encoding.key))
+        };
+        if encoding.envelope == Envelope::Upsert && !has_key(replaced) && has_key(catalog) {
             return refused("sink", reader, not_unique());
         }
         let mut columns = sent.iter().zip(&after.columns);

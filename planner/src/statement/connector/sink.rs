@@ -13,6 +13,7 @@ use crate::plans::{DdlPlan, Plan};
 use crate::session::SessionView;
 use crate::statement::connector::external::connection_to;
 use crate::statement::connector::ingest::{connector_item, new_connector};
+use crate::statement::definition::keys::is_unique_key;
 use crate::statement::definition::time_columns::time_columns;
 use catalog::external::System;
 use catalog::sink::{MirrorTable, SinkKind, SinkOptions, Topic};
@@ -55,7 +56,7 @@ fn sink(session: &SessionView<'_>, new: Connector, create: &CreateSink) -> Resul
         )
     };
     let encoding = Encoding {
-        key: key_of(create, from, &sent)?,
+        key: key_of(session.catalog, create, from, &sent)?,
         format,
         envelope: create.envelope,
     };
@@ -118,7 +119,12 @@ fn sinkable<'a>(session: &'a SessionView<'_>, name: &Name) -> Result<&'a Item, S
 }
 
 /// The places of the key's columns in `sent`.
-fn key_of(create: &CreateSink, from: &Item, sent: &[Column]) -> Result<Vec<usize>, SqlError> {
+fn key_of(
+    catalog: &Catalog,
+    create: &CreateSink,
+    from: &Item,
+    sent: &[Column],
+) -> Result<Vec<usize>, SqlError> {
     let names: Vec<String> = create.key.iter().map(fold).collect();
     let key = places_of(&names, sent)?;
     if create.envelope != Envelope::Upsert || create.is_key_trusted {
@@ -130,7 +136,7 @@ fn key_of(create: &CreateSink, from: &Item, sent: &[Column]) -> Result<Vec<usize
             "ENVELOPE UPSERT needs a KEY",
         ));
     }
-    if is_unique(from, &key) {
+    if is_unique(catalog, from, &key) {
         Ok(key)
     } else {
         Err(SqlError::new(
@@ -153,11 +159,11 @@ fn key_names(sink: &Sink) -> Vec<String> {
 }
 
 /// `key` has places among the visible columns, whose names may have changed.
-fn is_unique(relation: &Item, key: &[usize]) -> bool {
+fn is_unique(catalog: &Catalog, relation: &Item, key: &[usize]) -> bool {
     let desc = item_desc(relation).unwrap_or_default();
     let visible = visible_columns(&desc);
-    let is_in_key = |column| key.iter().any(|at| visible.get(*at) == Some(column));
-    desc.keys.iter().any(|unique| unique.iter().all(is_in_key))
+    let columns = Vec::from_iter(key.iter().filter_map(|at| visible.get(*at).copied()));
+    is_unique_key(catalog, relation, &columns)
 }
 
 /// Refuses a new relation or definition in which the key of an UPSERT sink is no longer known to be
@@ -178,10 +184,10 @@ pub(crate) fn check_key_stays(
     } else {
         places_of(&key_names(sink), &sent_columns(relation)?)?
     };
-    if is_unique(relation, &key)
+    if is_unique(before, relation, &key)
         || !before
             .item(sink.from)
-            .is_some_and(|old| is_unique(old, &sink.encoding.key))
+            .is_some_and(|old| is_unique(before, old, &sink.encoding.key))
     {
         return Ok(());
     }

@@ -17,7 +17,7 @@ use crate::statement::ddl::sequence::column::next_number;
 use crate::statement::ddl::sequence::text::sequence_of;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
-use catalog::{Catalog, ItemKind};
+use catalog::{Catalog, Item, ItemKind};
 use plan::scalar::EvalCtx;
 use plan::{Mir, ScalarExpr};
 use repr::{ColumnOrigin, ColumnType, GlobalId, RelationDesc, SchemaId, SqlError, SqlType};
@@ -52,11 +52,13 @@ pub(crate) fn stored_session<T>(
         eval: &eval,
         settings: &NoSettings,
     };
-    // Positions would be those of a text that the user does not see.
-    f(&session).map_err(|mut e| {
-        e.position = None;
-        e
-    })
+    f(&session).map_err(without_position)
+}
+
+/// The position would be in a text that the user does not see.
+fn without_position(mut error: SqlError) -> SqlError {
+    error.position = None;
+    error
 }
 
 /// [`stored_session`] for the text of a view.
@@ -203,6 +205,25 @@ fn plan_as(
     stored: &RelationDesc,
     reading: ViewReadOptions,
 ) -> Result<Mir, SqlError> {
+    lower(resolve_as(catalog, database, sql, stored, reading)?).map_err(without_position)
+}
+
+/// The query of a view, with its outer joins and subqueries as they were written.
+pub(super) fn resolve_view(catalog: &Catalog, view: &Item, sql: &str) -> Result<Hir, SqlError> {
+    let (database, stored) = (
+        database_of(catalog, view.id),
+        item_desc(view).unwrap_or_default(),
+    );
+    resolve_as(catalog, database, sql, &stored, ViewReadOptions::default())
+}
+
+fn resolve_as(
+    catalog: &Catalog,
+    database: &str,
+    sql: &str,
+    stored: &RelationDesc,
+    reading: ViewReadOptions,
+) -> Result<Hir, SqlError> {
     let (mut query, clauses) = syntax::parse::parse_query(sql)?;
     if reading.is_materialized && catalog.level.has(Feature::NowInViews) {
         store_constants(&mut query)?;
@@ -227,7 +248,7 @@ fn plan_as(
         if !columns.iter().copied().eq(0..width) {
             hir = hir.project(columns);
         }
-        lower(cast_columns(&planner, hir, &types, &stored.types)?)
+        cast_columns(&planner, hir, &types, &stored.types)
     })
 }
 

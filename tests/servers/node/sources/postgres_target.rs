@@ -171,3 +171,72 @@ fn columns_may_be_wider_or_narrower_but_never_round() {
         soon_same(&sql, &target, "table t").await;
     });
 }
+
+#[test]
+fn true_keys_of_views_are_known_and_false_ones_are_refused() {
+    run(async {
+        let (_server, _, _node, sql) = connected("").await;
+        all(&sql, &["create table users (id int primary key, name varchar(9) not null unique, team int);
+            create table posts (id int primary key, author bigint, signed text);
+            create view counts as select author, count(*) n from posts group by author;
+            create materialized view named as select p.id, name from posts p left join users u on u.id = author"]).await;
+        let known = [
+            "table named",
+            "select author id, name from posts left join users u on u.id = author group by 1, 2",
+            "select p.id from users u right join posts p on name = signed",
+            "select u.id, name, count(p.id) from users u left join posts p on author = u.id group by u.id",
+            "select id, (select count(*) from posts where author = u.id) from users u",
+            "select 1 id, count(*) from posts",
+            "select id, n from users left join counts on author = id",
+            "with c as (table counts) select id, a.n from users left join c a on a.author = id left join c b on b.author = team",
+            "select id, team from users left join named using (id)",
+            "select u.id, signed from users u left join lateral (select * from posts where author = u.id order by id limit 1) p on true",
+            "select u.id from users u left join posts p on author = u.id where p.id is null",
+            "select author id, signed from (select *, row_number() over (partition by author order by id) r from posts) p where r = 1",
+            "select u.id, p.id k from users u left join posts p on author = u.id",
+            "select id, 'user' k from users union all select id, 'post' from posts union all select id, 'name' from named",
+        ];
+        let unknown = [
+            "select author id, name from posts p left join users u on u.id = author and p.id > 5 group by 1, 2",
+            "select u.id from users u left join posts p on author = u.id",
+            "select p.id from users u left join posts p on p.id = u.id",
+            "select u.id from users u right join posts p on p.id = u.id",
+            "select u.id from users u full join posts p on p.id = u.id",
+            "select team id from users u left join posts p on u.id = 1 and p.id = 1",
+            "select p.id from posts p left join users u on u.id = author or name = signed",
+            "select p.id from posts p left join users u on u.id / 2 = author",
+            "select p.id from users u, lateral (select id from posts where id > team limit 1) p",
+            "select u.id from users u left join posts p on author = u.id group by u.id, signed",
+            "select team id from users group by rollup (team)",
+            "select id from users, generate_series(1, team)",
+            "select id, 1 k from users union all select id, 1::bigint from posts",
+            "select id, 'a' k from users union all select id, 'b' from posts union all select id, 'a' from named",
+            "select team id, 'a' k from users union all select id, 'b' from posts",
+        ];
+        for (queries, expected) in [(&known[..], "00000"), (&unknown[..], "42P10")] {
+            for (number, query) in queries.iter().enumerate() {
+                let key = if query.contains(" k ") {
+                    "(id, k)"
+                } else {
+                    "(id)"
+                };
+                all(&sql, &[&format!("create materialized view v as {query}")]).await;
+                let table = format!("table 't_{expected}_{number}'");
+                assert_eq!(
+                    sql.state(&sink("s", "v", &table).replace("(id)", key))
+                        .await,
+                    expected,
+                    "{query}"
+                );
+                all(&sql, &["drop materialized view v cascade"]).await;
+            }
+        }
+        all(&sql, &[&sink("s", "named", "table 'named'")]).await;
+        let replace = "create or replace materialized view named as select p.id, name from posts p left join users u on";
+        assert_eq!(
+            sql.state(&format!("{replace} team = author")).await,
+            "2BP01"
+        );
+        all(&sql, &[&format!("{replace} name = signed")]).await;
+    });
+}
