@@ -9,3 +9,4 @@ pub mod plans;
 pub mod small_disk;
 pub mod source_checks;
 pub mod wait;
+pub mod warnings;

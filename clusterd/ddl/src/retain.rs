@@ -36,6 +36,9 @@ pub(crate) fn retain_created(
             created,
             ttl,
         )?);
+        if let Some(warning) = ttl.warning() {
+            attempt.messages.notice_once(warning);
+        }
     }
     // COMMIT could plan only the CREATE again.
     attempt.txn.history_mut().give_up();

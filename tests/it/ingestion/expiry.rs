@@ -6,6 +6,7 @@ use crate::support::node::{Node, all, column, run};
 use crate::support::part_checks::small_parts;
 use crate::support::source_checks::refused;
 use crate::support::wait::soon;
+use crate::support::warnings::warnings_of;
 
 const TTL: &str = "(ttl = '1 second', ttl_column = 'at')";
 const IDS: &str = "select string_agg(id::text, ' ' order by id) from t";
@@ -160,5 +161,28 @@ fn wrong_options_are_refused() {
             ],
         )
         .await;
+    });
+}
+
+#[test]
+fn an_unclear_unit_gets_a_warning() {
+    run(async {
+        let node = Node::start();
+        let create = "create table t (at date) with (ttl = 30, ttl_column = 'at')";
+        assert_eq!(
+            warnings_of(&node, create).await,
+            ["TTL '30' means 30 seconds"]
+        );
+        for (age, expected) in [
+            ("6M", "TTL '6M' means 6 minutes"),
+            ("1y 6m", "TTL '1y 6m' means 12 months 6 minutes"),
+            ("6 min", ""),
+            ("1h 30m", ""),
+            ("P6M", ""),
+            ("00:30", ""),
+        ] {
+            let alter = format!("alter table t set (ttl = '{age}')");
+            assert_eq!(warnings_of(&node, &alter).await.concat(), expected);
+        }
     });
 }

@@ -317,7 +317,14 @@ fn alter_action(
                 kind: ItemKind::Table(draft.table.clone()),
                 ..draft.item.clone()
             };
-            alter_ttl(scx.session, &item, &mut draft.rules, options, *resets)?;
+            alter_ttl(
+                scx.session,
+                &item,
+                &mut draft.rules,
+                options,
+                *resets,
+                &mut draft.notices,
+            )?;
             let others = Vec::from_iter(
                 options
                     .iter()
@@ -568,7 +575,7 @@ fn alter_other(
             | AlterAction::ForceRowSecurity(_) => {}
             AlterAction::Parameters { .. } if matches!(item.kind, ItemKind::View(_)) => {}
             AlterAction::Parameters { options, resets } if is_of_ttl(action) => {
-                alter_ttl(session, item, &mut rules, options, *resets)?
+                alter_ttl(session, item, &mut rules, options, *resets, &mut notices)?
             }
             AlterAction::Parameters { .. } => {
                 let kind = kind.name().to_uppercase();

@@ -5,7 +5,7 @@ use crate::session::SessionView;
 use crate::statement::connector::ingest::origin::text;
 use catalog::rules::{Attribute, DeclaredAttribute, Part, Rule, Ttl};
 use catalog::{Catalog, Column, Item};
-use repr::{Datum, Feature, FormatCtx, RowArena, SqlError, SqlState, SqlType};
+use repr::{Datum, Feature, FormatCtx, Notice, RowArena, SqlError, SqlState, SqlType};
 use syntax::ast::WithOption;
 
 /// About 1,000 years.
@@ -20,6 +20,8 @@ pub(super) fn is_ttl_option(option: &WithOption) -> bool {
 pub struct TtlOptions {
     /// Months and microseconds.
     age: Option<(u32, u64)>,
+    /// The age as it was written, if its unit is easily mistaken.
+    unclear_age: Option<String>,
     column: Option<String>,
 }
 
@@ -32,6 +34,9 @@ impl TtlOptions {
         let value = |name| options.iter().rfind(|option| option.name == name).map(text);
         let given = TtlOptions {
             age: value("ttl").map(parse_age).transpose()?,
+            unclear_age: value("ttl")
+                .filter(|text| has_unclear_unit(text))
+                .map(str::to_owned),
             column: value("ttl_column").map(str::to_owned),
         };
         if given == TtlOptions::default() {
@@ -41,6 +46,20 @@ impl TtlOptions {
         } else {
             Ok(Some(given))
         }
+    }
+
+    /// Says how an age was read that may have been meant as days or months.
+    pub fn warning(&self) -> Option<Notice> {
+        let (written, (months, us)) = self.unclear_age.as_ref().zip(self.age)?;
+        let meaning = age_text(Ttl {
+            column: 0,
+            months,
+            us,
+        });
+        Some(Notice {
+            hint: Some("A number without a unit means seconds, and M means minutes. Write the unit out, as in '30 days' or '6 months'.".to_owned()),
+            ..Notice::warning(SqlState::WARNING, format!("TTL '{written}' means {meaning}"))
+        })
     }
 
     /// Changes the rules of a relation.
@@ -103,6 +122,7 @@ pub(super) fn alter_ttl(
     rules: &mut Vec<Rule>,
     options: &[WithOption],
     resets: bool,
+    notices: &mut Vec<Notice>,
 ) -> Result<(), SqlError> {
     if resets {
         rules.retain(|rule| rule.as_ttl().is_none() || !options.iter().any(is_ttl_option));
@@ -112,6 +132,7 @@ pub(super) fn alter_ttl(
             session.catalog.temporary_schema_of(item).is_some(),
             rules,
         )?;
+        notices.extend(given.warning());
     }
     Ok(())
 }
@@ -156,6 +177,18 @@ pub fn ttl_options(catalog: &Catalog, item: &Item) -> Vec<(&'static str, String)
             ("ttl_column", columns[ttl.column].name.clone()),
         ]
     })
+}
+
+/// Whether an interval is a bare number, or has the unit M without hours or seconds beside it. In the
+/// format of ISO 8601, the place of M decides.
+fn has_unclear_unit(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    let units = Vec::from_iter(
+        text.split(|c: char| !c.is_ascii_alphabetic())
+            .filter(|unit| !unit.is_empty()),
+    );
+    text.trim().parse::<f64>().is_ok()
+        || units.contains(&"m") && !units.iter().any(|unit| unit.starts_with(['h', 's', 'p']))
 }
 
 /// Months stay apart, because a year of 360 days would delete rows early.
