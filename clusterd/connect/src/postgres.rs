@@ -6,6 +6,7 @@ pub(crate) mod pgoutput;
 mod position;
 mod received;
 mod recency;
+mod retained_log;
 mod revision;
 mod rows;
 mod runner_lock;
@@ -13,6 +14,7 @@ mod sink;
 mod size;
 mod slot;
 mod source;
+mod standby;
 mod stream;
 mod upstream;
 mod watch;
@@ -25,10 +27,12 @@ use host::{BoxFuture, Clock};
 
 pub use inspect::{Found, FoundColumn, FoundPartition, FoundTable, inspect};
 pub use position::{InvalidPosition, Lsn, Position};
+pub use retained_log::show_retained_log;
 pub use revision::Revision;
 pub use sink::{FollowedPublication, Sink, SinkColumn, SinkTable};
 pub use slot::drop_slot;
 pub use source::{Column, Limits, Source, Table};
+pub use standby::{StandbyRole, StandbyStatus};
 pub use upstream::Upstream;
 
 use crate::recency::beside;

@@ -2,7 +2,7 @@
 
 use tokio::sync::watch;
 
-use crate::postgres::Lsn;
+use crate::postgres::{Lsn, StandbyStatus};
 
 /// A server is asked about once a second. After this time without an answer it counts as silent.
 const SILENT_AFTER_US: u64 = 3_000_000;
@@ -49,6 +49,8 @@ pub struct Status {
     pub bytes: u64,
     /// PostgreSQL only: the tables have everything that was committed upstream before this place.
     pub applied: Lsn,
+    /// PostgreSQL only.
+    pub standby: StandbyStatus,
     /// How much of the upstream server's log came after `applied` when it was last asked. It also
     /// counts changes of tables that the source does not have.
     pub lag_bytes: u64,

@@ -7,6 +7,7 @@ mod kafka;
 #[cfg(feature = "mysql")]
 mod mysql;
 pub(crate) mod postgres;
+mod standby;
 
 use crate::commit_alone;
 use crate::replacement::build::wait_for_sinks;
@@ -110,6 +111,15 @@ pub(crate) async fn ingest(
         Some(Origin::Counter { .. } | Origin::Webhook(_)) | None => {
             return Err(SqlError::conflict());
         }
+    }
+    if catalog.item(plan.source.id).is_none()
+        && let Some(warning) = await_upstream(
+            attempt.cancel,
+            standby::warning(outside, &plan.source, clock),
+        )
+        .await?
+    {
+        attempt.messages.notice_once(warning);
     }
     add_upstream_ops(attempt, draft.ops, point, plan.tag)
 }

@@ -18,7 +18,7 @@ mod target;
 use catalog::external::External;
 use catalog::session::Session;
 use catalog::{Item, ItemKind, Origin, Sink};
-use connect::postgres::{Upstream, drop_slot};
+use connect::postgres::{Upstream, drop_slot, show_retained_log};
 use connect::{Connector, Ended, State as Stage, Status, StatusSender, Target};
 use host::{Spawn, TaskHandle, TokioSpawn};
 use node::env::RUNNER_SESSIONS_FROM;
@@ -212,6 +212,9 @@ impl Runners {
         let status = StatusSender::new(Status::default());
         let tables = Tables::new(adapter, item, &made_for, id, status.subscribe());
         let server = connector_config::postgres::server(adapter.upstream_context(state), item);
+        let slot = server
+            .ok()
+            .zip(connector_config::postgres::slot(state, item));
         let end = End {
             has_ended: Arc::default(),
             ended: Arc::clone(&self.ended),
@@ -223,6 +226,7 @@ impl Runners {
             connector(adapter, state, item),
             Arc::new(tables),
             status,
+            slot.clone(),
         );
         let work = async move {
             let _guards = (end, registered);
@@ -230,9 +234,7 @@ impl Runners {
         };
         let runner = Runner {
             made_for,
-            slot: server
-                .ok()
-                .zip(connector_config::postgres::slot(state, item)),
+            slot,
             task: spawn.spawn("connector", Box::pin(work)),
             has_ended,
         };
@@ -299,6 +301,7 @@ async fn work(
     connector: Result<Arc<dyn Connector>>,
     tables: Arc<Tables>,
     status: StatusSender,
+    slot: Option<(Upstream, String)>,
 ) {
     let clock = Arc::clone(&adapter.host.clock);
     let report = Report::new(&tables, status.subscribe(), Arc::clone(&clock));
@@ -319,10 +322,14 @@ async fn work(
             }
         };
         let target = Arc::clone(&tables) as Arc<dyn Target>;
-        match connect::run(connector, target, Arc::clone(&clock), status.clone()).await {
-            Ended::Deposed => {}
-            // Until the catalog or the leader changes.
-            Ended::Idle | Ended::Failed(_) => std::future::pending().await,
+        let ended = connect::run(connector, target, Arc::clone(&clock), status.clone()).await;
+        match (ended, slot) {
+            (Ended::Deposed, _) => {}
+            // The others last until the catalog or the leader changes.
+            (Ended::Failed(_), Some((upstream, slot))) => {
+                match show_retained_log(&upstream, &slot, &status, &clock).await {}
+            }
+            (Ended::Idle | Ended::Failed(_), _) => std::future::pending().await,
         }
     };
     tokio::select! {

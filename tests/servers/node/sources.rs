@@ -12,6 +12,7 @@ mod recency;
 mod refusals;
 mod sink_gaps;
 mod sink_options;
+mod slots;
 mod takeover;
 
 use std::collections::BTreeSet;

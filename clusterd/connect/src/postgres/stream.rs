@@ -11,6 +11,7 @@ use host::{BoxFuture, Instant};
 
 use super::RunContext;
 use super::received::{Ready, Received};
+use super::standby::{self, StandbyRole};
 use super::wire::Connection;
 use crate::error::quote_name;
 use crate::{Error, Lsn, Position, State, Target};
@@ -24,8 +25,10 @@ const ASK_AFTER: Duration = Duration::from_secs(5);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// Without changes in the tables, the position is committed this often, so that the server need not
 /// keep its log for us.
-const IDLE_COMMIT_INTERVAL: Duration = Duration::from_secs(10);
+const IDLE_COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A receiver that reports this as its flushed position is no synchronous standby.
+const NO_POSITION: Lsn = Lsn(0);
 /// The server's epoch, the year 2000, in microseconds since 1970.
 const SERVER_EPOCH_US: u64 = 946_684_800_000_000;
 
@@ -45,6 +48,7 @@ pub(super) async fn stream(
         quote_name(&source.slot),
         position.lsn
     );
+    standby::begin(&mut connection, surroundings.status).await?;
     connection.copy_both(&command).await?;
     if end.is_none() {
         surroundings.status.send_modify(|status| {
@@ -147,7 +151,8 @@ impl Stream<'_> {
     /// Starts to commit the complete transactions received so far.
     fn commit_next(&mut self) {
         let RunContext { clock, target, .. } = self.surroundings;
-        let is_idle = clock.now().since(self.committed_at) >= IDLE_COMMIT_INTERVAL;
+        let is_idle = clock.now().since(self.committed_at) >= IDLE_COMMIT_INTERVAL
+            || self.standby_role() == StandbyRole::Required;
         let has_moved = self.received.complete() > self.position.lsn;
         if self.received.ready_bytes() > 0 || (has_moved && (is_idle || self.received.is_at_end()))
         {
@@ -220,13 +225,34 @@ impl Stream<'_> {
                 seconds: SILENCE_MAX.as_secs(),
             });
         }
+        let mut confirmation = None;
+        self.surroundings.status.send_if_modified(|status| {
+            confirmation = status.standby.next_confirmation(self.position.lsn);
+            false
+        });
+        if let Some(released) = confirmation {
+            // The update below withdraws the position in the same packet.
+            self.queue_report(released, released, false)?;
+        }
         self.send_status_update(silence >= ASK_AFTER).await
     }
 
     /// Reports the received and committed positions. With `ask`, requests an immediate reply.
     async fn send_status_update(&mut self, ask: bool) -> Result<(), Error> {
-        let committed = self.position.lsn.0.to_be_bytes();
-        let received = self.received.complete().0.to_be_bytes();
+        let committed = match self.standby_role() {
+            StandbyRole::Unlisted | StandbyRole::Required => self.position.lsn,
+            StandbyRole::Eligible => NO_POSITION,
+        };
+        self.queue_report(self.received.complete(), committed, ask)?;
+        self.connection.flush().await
+    }
+
+    fn standby_role(&self) -> StandbyRole {
+        self.surroundings.status.borrow().standby.role()
+    }
+
+    fn queue_report(&mut self, received: Lsn, committed: Lsn, ask: bool) -> Result<(), Error> {
+        let (received, committed) = (received.0.to_be_bytes(), committed.0.to_be_bytes());
         let wall = self.surroundings.clock.wall_us();
         let time = wall.saturating_sub(SERVER_EPOCH_US).to_be_bytes();
         let parts: [&[u8]; 6] = [
@@ -237,7 +263,7 @@ impl Stream<'_> {
             &time,
             &[u8::from(ask)],
         ];
-        self.connection.send_data(&parts.concat()).await
+        self.connection.queue_data(&parts.concat())
     }
 }
 

@@ -18,7 +18,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The table definitions are compared once in this number of intervals.
 const TABLES_EVERY: u32 = 10;
 
-const END_OF_LOG: &str = "select case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_lsn() end";
+pub(super) const END_OF_LOG: &str = "select case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_lsn() end";
 
 /// Looks until something is wrong with the tables. While the server is away it goes on: the stream
 /// notices.
@@ -50,6 +50,7 @@ async fn look(
                 status.lag_bytes = end.0.saturating_sub(status.applied.0);
                 lag.measure(status.applied, end, clock.wall_us(), status);
             });
+            super::standby::look(&mut connection, status).await?;
             clock.sleep(INTERVAL).await;
         }
         source.check(&find_tables(&mut connection, &source.publication).await?)?;

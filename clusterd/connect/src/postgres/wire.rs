@@ -367,9 +367,15 @@ impl Connection {
 
     /// Sends data in copy mode.
     pub(super) async fn send_data(&mut self, data: &[u8]) -> Result<(), Error> {
+        self.queue_data(data)?;
+        self.flush().await
+    }
+
+    /// Queues data in copy mode until the next [`Connection::flush`].
+    pub(super) fn queue_data(&mut self, data: &[u8]) -> Result<(), Error> {
         let message = frontend::CopyData::new(data).map_err(invalid)?;
         message.write(&mut self.output);
-        self.flush().await
+        Ok(())
     }
 
     /// The next data in two-way copy mode. Loses nothing when dropped while it waits.
@@ -453,7 +459,7 @@ impl Connection {
         }
     }
 
-    async fn flush(&mut self) -> Result<(), Error> {
+    pub(super) async fn flush(&mut self) -> Result<(), Error> {
         let output = self.output.split();
         self.stream.write_all(&output).await.map_err(Error::Lost)?;
         self.stream.flush().await.map_err(Error::Lost)

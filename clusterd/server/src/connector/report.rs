@@ -75,6 +75,11 @@ impl<'a> Report<'a> {
             if (status.state, &status.error) != (shown.state, &shown.error) {
                 self.log(&status);
             }
+            if status.standby.role() != shown.standby.role()
+                && let Some(warning) = status.standby.role().warning()
+            {
+                tracing::warn!(connector = self.tables.name(), "{warning}");
+            }
             let failed = self.tables.failed_count().await;
             self.metrics
                 .set(&shown, &status, failed, self.clock.wall_us());

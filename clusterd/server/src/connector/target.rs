@@ -196,10 +196,11 @@ impl Tables {
         let behind_since = status.behind_since(self.adapter.host.clock.wall_us());
         let behind_since = behind_since.and_then(|us| i64::try_from(us).ok());
         let waits = (status.state == Stage::CreatingSlot).then(|| SLOT_HINT.to_owned());
+        let warning = status.standby.role().warning().map(str::to_owned);
         SourceProgress {
             status: status_name(status.state).to_owned(),
             error: status.error.clone().map(cut),
-            hint: status.hint.clone().map(cut).or(waits),
+            hint: status.hint.clone().map(cut).or(waits).or(warning),
             position,
             runner: self.runner.to_string(),
             rows: status.rows,
