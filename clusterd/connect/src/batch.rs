@@ -7,6 +7,9 @@
 //! rows and [commits](Batch::commit) the difference. So a row that was changed a thousand times
 //! costs one lookup and two rows.
 //!
+//! A large transaction is divided into several batches. All but the last are [staged](Batch::stage),
+//! and the stored rows of the next batch include their changes.
+//!
 //! New keys are looked up, too. An upstream transaction can drop the key of its table and add it
 //! again, and in between two rows may have one key. A later change could then mean either of them,
 //! so the table is given up.
@@ -14,9 +17,16 @@
 use std::collections::BTreeMap;
 use std::mem;
 
-use repr::{Datum, Row, RowArena, RowPacker, SqlType};
+use repr::{Datum, Diff, Row, RowArena, RowPacker, SqlType};
 
 use crate::{Error, TableChanges, TableId, Target};
+
+/// The changes of an open transaction are staged when they have this size. So are the rows that they
+/// add and remove, which can be far larger: a DELETE has only a key.
+pub const PIECE_BYTES: usize = 4 << 20;
+/// The assumed size of the large values that an UPDATE moves to another key. A batch needs all of
+/// these at once.
+const MOVED_VALUES_BYTES: usize = 64 << 10;
 
 /// One change of a table, with rows of this database. Keys are canonical.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +52,13 @@ impl Change {
     pub fn bytes(&self) -> usize {
         let rows = match self {
             Change::Insert(new) => new.key.byte_len() + new.row.byte_len(),
-            Change::Update { key, new } => key.byte_len() + new.key.byte_len() + new.row.byte_len(),
+            Change::Update { key, new } => {
+                let moves_values = !new.unchanged.is_empty() && *key != new.key;
+                key.byte_len()
+                    + new.key.byte_len()
+                    + new.row.byte_len()
+                    + usize::from(moves_values) * MOVED_VALUES_BYTES
+            }
             Change::Delete { key } => key.byte_len(),
             Change::Truncate => 0,
         };
@@ -50,7 +66,7 @@ impl Change {
     }
 }
 
-/// Changes of whole transactions.
+/// Changes of whole transactions, or a piece of one.
 #[derive(Debug, Default)]
 pub struct Batch {
     tables: BTreeMap<TableId, Changed>,
@@ -87,9 +103,6 @@ enum LatestRow {
     },
 }
 
-/// The stored rows that a batch has asked for: by table, each with its key.
-pub(crate) type Stored = BTreeMap<TableId, BTreeMap<Row, Row>>;
-
 /// The number and size of the rows that a commit has added and removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Written {
@@ -100,6 +113,7 @@ pub struct Written {
 /// Why a change does not fit the table. Completes the message "the table differs".
 type Difference = &'static str;
 
+const MISSING: Difference = "a row that was changed upstream is missing here";
 const DUPLICATE: Difference = "two rows have had the same key";
 
 impl Batch {
@@ -124,11 +138,9 @@ impl Batch {
             name: name(),
             ..Changed::default()
         });
-        changed.add(change).map_err(|difference| Error::Diverged {
-            id,
-            table: changed.name.clone(),
-            difference,
-        })
+        changed
+            .add(change)
+            .map_err(|difference| changed.diverged(id, difference))
     }
 
     /// Looks up the stored rows that the changes need, and commits the changes with their position.
@@ -136,56 +148,54 @@ impl Batch {
     /// # Errors
     /// [`Error::Diverged`] or [`Error::Target`].
     pub async fn commit(self, target: &dyn Target, position: String) -> Result<Written, Error> {
-        let mut stored = Stored::new();
-        for (table, keys) in self.wanted() {
-            let rows = target.lookup(table, keys.clone()).await?;
-            assert_eq!(rows.len(), keys.len(), "a lookup answers for every key");
-            let found = keys.into_iter().zip(rows);
-            let found = found.filter_map(|(key, row)| Some((key, row?)));
-            stored.insert(table, found.collect());
-        }
-        let changes = self.finish(stored)?;
-        let mut written = Written::default();
-        for (row, _) in changes.iter().flat_map(|changes| &changes.rows) {
-            written.rows += 1;
-            written.bytes += row.byte_len() as u64;
-        }
-        target.commit(changes, position, vec![]).await?;
-        Ok(written)
+        let output = self.resolve(target).await?;
+        target.commit(output.changes, position, vec![]).await?;
+        Ok(output.written)
     }
 
-    /// The keys whose stored rows are needed, by table.
-    pub(crate) fn wanted(&self) -> Vec<(TableId, Vec<Row>)> {
-        let tables = self.tables.iter();
-        tables
-            .filter(|(_, changed)| !changed.is_truncated)
-            .map(|(id, changed)| (*id, changed.keys.keys().cloned().collect()))
-            .collect()
+    /// The same for a piece of a transaction, which the next commit includes.
+    ///
+    /// # Errors
+    /// [`Error::Diverged`] or [`Error::Target`].
+    pub async fn stage(self, target: &dyn Target) -> Result<Written, Error> {
+        let output = self.resolve(target).await?;
+        target.stage_piece(output.changes).await?;
+        Ok(output.written)
     }
 
     /// The difference between before and after.
-    pub(crate) fn finish(self, mut stored: Stored) -> Result<Vec<TableChanges>, Error> {
-        let mut all = vec![];
-        for (id, mut changed) in self.tables {
-            let table = mem::take(&mut changed.name);
-            let truncate = changed.is_truncated;
-            let stored = stored.remove(&id).unwrap_or_default();
-            let rows = changed
-                .finish(&stored)
-                .map_err(|difference| Error::Diverged {
-                    id,
-                    table,
-                    difference,
-                })?;
-            if truncate || !rows.is_empty() {
-                all.push(TableChanges {
-                    table: id,
-                    truncate,
-                    rows,
-                });
-            }
+    async fn resolve(self, target: &dyn Target) -> Result<ResolvedRows, Error> {
+        let mut output = ResolvedRows::default();
+        for (id, changed) in self.tables {
+            changed.resolve(id, target, &mut output).await?;
         }
-        Ok(all)
+        Ok(output)
+    }
+}
+
+/// The rows that a batch adds and removes.
+#[derive(Default)]
+struct ResolvedRows {
+    /// The rows that were not staged.
+    changes: Vec<TableChanges>,
+    bytes: usize,
+    written: Written,
+}
+
+impl ResolvedRows {
+    async fn push(&mut self, changes: TableChanges, target: &dyn Target) -> Result<(), Error> {
+        if self.bytes >= PIECE_BYTES {
+            self.bytes = 0;
+            target.stage_piece(mem::take(&mut self.changes)).await?;
+        }
+        let bytes: usize = changes.rows.iter().map(|(row, _)| row.byte_len()).sum();
+        self.bytes += bytes;
+        self.written.bytes += bytes as u64;
+        self.written.rows += changes.rows.len() as u64;
+        if changes.truncate || !changes.rows.is_empty() {
+            self.changes.push(changes);
+        }
+        Ok(())
     }
 }
 
@@ -247,34 +257,100 @@ impl Changed {
         }
     }
 
-    fn finish(self, stored: &BTreeMap<Row, Row>) -> Result<Vec<(Row, i64)>, Difference> {
-        const MISSING: Difference = "a row that was changed upstream is missing here";
-        let mut rows = vec![];
-        for (key, entry) in self.keys {
-            let old = stored.get(&key);
-            match (entry.was_stored, old) {
-                (true, None) => return Err(MISSING),
-                (false, Some(_)) => return Err(DUPLICATE),
-                (true, Some(_)) | (false, None) => {}
-            }
-            let new = match entry.now {
-                LatestRow::Gone => None,
-                LatestRow::Row(row) => Some(row),
-                LatestRow::Partial {
-                    row,
-                    unchanged,
-                    origin,
-                } => {
-                    let origin = stored.get(&origin).ok_or(MISSING)?;
-                    Some(filled(&row, &unchanged, origin))
-                }
+    async fn resolve(
+        mut self,
+        table: TableId,
+        target: &dyn Target,
+        output: &mut ResolvedRows,
+    ) -> Result<(), Error> {
+        self.fill_moved_rows(table, target).await?;
+        let (keys, entries): (Vec<Row>, Vec<Entry>) = mem::take(&mut self.keys).into_iter().unzip();
+        let (mut keys, mut entries, truncate) = (&keys[..], entries.into_iter(), self.is_truncated);
+        loop {
+            let stored = if truncate {
+                vec![None; keys.len()]
+            } else {
+                target.lookup(table, keys).await?
             };
-            if old != new.as_ref() {
-                rows.extend(old.map(|old| (old.clone(), -1)));
-                rows.extend(new.map(|new| (new, 1)));
+            keys = &keys[stored.len()..];
+            let mut rows = vec![];
+            for (old, entry) in stored.into_iter().zip(&mut entries) {
+                entry
+                    .resolve(old, &mut rows)
+                    .map_err(|difference| self.diverged(table, difference))?;
+            }
+            output
+                .push(
+                    TableChanges {
+                        table,
+                        truncate,
+                        rows,
+                    },
+                    target,
+                )
+                .await?;
+            if keys.is_empty() {
+                return Ok(());
             }
         }
-        Ok(rows)
+    }
+
+    /// Completes the rows that need values of another key, before a change of that key is staged.
+    async fn fill_moved_rows(&mut self, table: TableId, target: &dyn Target) -> Result<(), Error> {
+        let (mut origins, mut moved) = (vec![], vec![]);
+        for (key, entry) in &mut self.keys {
+            if let LatestRow::Partial { origin, .. } = &entry.now
+                && origin != key
+            {
+                origins.push(origin.clone());
+                moved.push(&mut entry.now);
+            }
+        }
+        let stored = target.lookup_all(table, &origins).await?;
+        let filled = moved.into_iter().zip(stored).try_for_each(|(now, origin)| {
+            let row = mem::replace(now, LatestRow::Gone).complete(origin.as_ref())?;
+            *now = row.map_or(LatestRow::Gone, LatestRow::Row);
+            Ok(())
+        });
+        filled.map_err(|difference| self.diverged(table, difference))
+    }
+
+    fn diverged(&self, id: TableId, difference: Difference) -> Error {
+        Error::Diverged {
+            id,
+            table: self.name.clone(),
+            difference,
+        }
+    }
+}
+
+impl Entry {
+    /// Appends the updates that replace `old`, the stored row of this key.
+    fn resolve(self, old: Option<Row>, rows: &mut Vec<(Row, Diff)>) -> Result<(), Difference> {
+        match (self.was_stored, &old) {
+            (true, None) => return Err(MISSING),
+            (false, Some(_)) => return Err(DUPLICATE),
+            (true, Some(_)) | (false, None) => {}
+        }
+        let new = self.now.complete(old.as_ref())?;
+        if old != new {
+            rows.extend(old.map(|old| (old, -1)));
+            rows.extend(new.map(|new| (new, 1)));
+        }
+        Ok(())
+    }
+}
+
+impl LatestRow {
+    /// The row with its unchanged values, which come from the stored row `origin`.
+    fn complete(self, origin: Option<&Row>) -> Result<Option<Row>, Difference> {
+        Ok(match self {
+            LatestRow::Gone => None,
+            LatestRow::Row(row) => Some(row),
+            LatestRow::Partial { row, unchanged, .. } => {
+                Some(filled(&row, &unchanged, origin.ok_or(MISSING)?))
+            }
+        })
     }
 }
 
@@ -343,4 +419,4 @@ pub fn key_of<'a>(columns: impl IntoIterator<Item = (Datum<'a>, &'a SqlType)>) -
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -101,8 +101,6 @@ pub enum Error {
         #[source]
         source: SqlError,
     },
-    #[error("the changes {place} have more than {bytes_max} bytes")]
-    LongTransaction { place: RowOrigin, bytes_max: usize },
     #[error("table {table} differs from the upstream one: {difference}")]
     Diverged {
         id: TableId,
@@ -226,7 +224,6 @@ impl Error {
             | Error::TooLarge { .. }
             | Error::Changed { .. }
             | Error::Value { .. }
-            | Error::LongTransaction { .. }
             | Error::Diverged { .. }
             | Error::SlotTaken { .. }
             | Error::SlotGone { .. }
@@ -304,8 +301,7 @@ impl Error {
             Error::SlotGone { .. } => {
                 "Somebody has dropped it, the upstream server has failed over, or this environment was restored from a backup. ALTER SOURCE ... REFRESH copies the tables anew."
             }
-            Error::LongTransaction { .. }
-            | Error::Decode { .. }
+            Error::Decode { .. }
             | Error::SlotLost { .. }
             | Error::SlotAhead { .. }
             | Error::OtherSystem { .. }

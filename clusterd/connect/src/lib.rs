@@ -37,7 +37,8 @@
 //!   (`postgres/revision.rs`).
 //! * A batch contains several upstream transactions, so not every state that was visible upstream
 //!   is visible here. No state is that was not.
-//! * An upstream transaction is in memory until its end, and its size has a limit. So has a copy.
+//! * A large upstream transaction is staged in pieces. After an interruption it is read again from its
+//!   beginning.
 //! * A run decodes on one processor, also with several readers.
 //! * When a run has failed, its slot stays, and the upstream server keeps its log for it until
 //!   [`postgres::drop_slot`].

@@ -41,6 +41,8 @@ struct State {
     failures: BTreeMap<TableId, String>,
     rows: BTreeMap<TableId, Rows>,
     staged: Vec<TableChanges>,
+    /// The rows after the pieces of a transaction, if there are any.
+    pending: Option<BTreeMap<TableId, Rows>>,
     /// The number of the last claim.
     claims: u64,
 }
@@ -142,34 +144,36 @@ impl Database {
     }
 }
 
-impl State {
-    fn apply(&mut self, tables: &BTreeMap<TableId, Table>, changes: TableChanges) {
-        let TableChanges {
-            table,
-            truncate,
-            rows,
-        } = changes;
-        let stored = self.rows.entry(table).or_default();
-        if truncate {
-            stored.clear();
-        }
-        let definition = &tables[&table];
-        let (removed, added): (Vec<_>, Vec<_>) = rows.into_iter().partition(|(_, diff)| *diff < 0);
-        for (row, diff) in removed {
-            assert_eq!(diff, -1);
-            let old = stored.remove(&key(definition, &row));
-            assert_eq!(old, Some(row), "a removed row is one of the table");
-        }
-        for (row, diff) in added {
-            assert_eq!(diff, 1);
-            let key = if definition.key.is_empty() {
-                Row::pack_slice(&[Datum::Int64(stored.len() as i64)])
-            } else {
-                key(definition, &row)
-            };
-            let old = stored.insert(key, row);
-            assert_eq!(old, None, "a new row has a new key");
-        }
+fn apply(
+    all: &mut BTreeMap<TableId, Rows>,
+    tables: &BTreeMap<TableId, Table>,
+    changes: TableChanges,
+) {
+    let TableChanges {
+        table,
+        truncate,
+        rows,
+    } = changes;
+    let stored = all.entry(table).or_default();
+    if truncate {
+        stored.clear();
+    }
+    let definition = &tables[&table];
+    let (removed, added): (Vec<_>, Vec<_>) = rows.into_iter().partition(|(_, diff)| *diff < 0);
+    for (row, diff) in removed {
+        assert_eq!(diff, -1);
+        let old = stored.remove(&key(definition, &row));
+        assert_eq!(old, Some(row), "a removed row is one of the table");
+    }
+    for (row, diff) in added {
+        assert_eq!(diff, 1);
+        let key = if definition.key.is_empty() {
+            Row::pack_slice(&[Datum::Int64(stored.len() as i64)])
+        } else {
+            key(definition, &row)
+        };
+        let old = stored.insert(key, row);
+        assert_eq!(old, None, "a new row has a new key");
     }
 }
 
@@ -199,6 +203,7 @@ impl Target for ModelTarget {
             let mut state = self.database.state();
             state.claims += 1;
             state.staged.clear();
+            state.pending = None;
             self.claim.store(state.claims, Ordering::Relaxed);
             Ok(state.progress.clone())
         })
@@ -211,17 +216,29 @@ impl Target for ModelTarget {
         })
     }
 
-    fn lookup(
-        &self,
+    fn lookup<'a>(
+        &'a self,
         table: TableId,
-        keys: Vec<Row>,
-    ) -> BoxFuture<'_, Result<Vec<Option<Row>>, TargetError>> {
+        keys: &'a [Row],
+    ) -> BoxFuture<'a, Result<Vec<Option<Row>>, TargetError>> {
         Box::pin(async move {
             (self.hook)(Step::Lookup).await?;
             let state = self.own()?;
-            let rows = state.rows.get(&table);
-            let find = |key| rows.and_then(|rows| rows.get(&key).cloned());
-            Ok(keys.into_iter().map(find).collect())
+            let rows = state.pending.as_ref().unwrap_or(&state.rows).get(&table);
+            let find = |key| rows.and_then(|rows| rows.get(key).cloned());
+            Ok(keys.iter().map(find).collect())
+        })
+    }
+
+    fn stage_piece(&self, changes: Vec<TableChanges>) -> BoxFuture<'_, Result<(), TargetError>> {
+        Box::pin(async move {
+            (self.hook)(Step::Stage).await?;
+            let state = &mut *self.own()?;
+            let rows = state.pending.get_or_insert_with(|| state.rows.clone());
+            for change in changes {
+                apply(rows, &self.database.tables, change);
+            }
+            Ok(())
         })
     }
 
@@ -243,6 +260,7 @@ impl Target for ModelTarget {
         Box::pin(async move {
             if let Ok(mut state) = self.own() {
                 state.staged.clear();
+                state.pending = None;
             }
         })
     }
@@ -277,9 +295,12 @@ impl Target for ModelTarget {
                 // Positions of other systems have no order that the model knows.
                 let lsn = |text: &str| text.parse().ok().map(|at: crate::Position| at.lsn);
                 assert!(state.progress.position.as_deref().and_then(lsn) <= lsn(&position));
+                if let Some(rows) = state.pending.take() {
+                    state.rows = rows;
+                }
                 let staged = std::mem::take(&mut state.staged);
                 for change in staged.into_iter().chain(changes) {
-                    state.apply(&self.database.tables, change);
+                    apply(&mut state.rows, &self.database.tables, change);
                 }
                 state.progress.position = Some(position);
                 state.progress.failed.retain(|id| !copied.contains(id));

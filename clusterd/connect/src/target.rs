@@ -45,14 +45,18 @@ pub trait Target: Send + Sync {
     /// Succeeds only if nobody else had taken over the source before this call.
     fn verify_claim(&self) -> BoxFuture<'_, Result<(), TargetError>>;
 
-    /// The stored rows with these primary keys, in the same order, as of this source's last commit.
-    /// Each key has the columns of the primary key in their order and is canonical
-    /// ([`repr::Datum::key_canonical`]).
-    fn lookup(
-        &self,
+    /// The rows with these primary keys, in the same order, after this source's last commit and the
+    /// pieces since. Each key has the columns of the primary key in their order and is canonical
+    /// ([`repr::Datum::key_canonical`]). If the rows are large, the answer is only for the first keys,
+    /// at least one.
+    fn lookup<'a>(
+        &'a self,
         table: TableId,
-        keys: Vec<Row>,
-    ) -> BoxFuture<'_, Result<Vec<Option<Row>>, TargetError>>;
+        keys: &'a [Row],
+    ) -> BoxFuture<'a, Result<Vec<Option<Row>>, TargetError>>;
+
+    /// Like [`Target::stage`], but lookups see the changes. This is how a large transaction arrives.
+    fn stage_piece(&self, changes: Vec<TableChanges>) -> BoxFuture<'_, Result<(), TargetError>>;
 
     /// Hands over changes ahead of the next commit, which includes them, before its own. Until then
     /// nobody sees them. This is how a first copy arrives, which is too large for one call.
@@ -77,6 +81,22 @@ pub trait Target: Send + Sync {
         tables: &'a [TableId],
         why: &'a Failure,
     ) -> BoxFuture<'a, Result<(), TargetError>>;
+}
+
+impl dyn Target + '_ {
+    /// Repeats [`Target::lookup`] until all keys are answered.
+    pub async fn lookup_all(
+        &self,
+        table: TableId,
+        keys: &[Row],
+    ) -> Result<Vec<Option<Row>>, TargetError> {
+        let mut rows = vec![];
+        while rows.len() < keys.len() {
+            let more = self.lookup(table, &keys[rows.len()..]).await?;
+            rows.extend(more);
+        }
+        Ok(rows)
+    }
 }
 
 /// Why the database did not do what the runner asked for.

@@ -231,19 +231,15 @@ pub fn copy_bytes_max(catalog: &Catalog) -> u64 {
     }
 }
 
-/// The work of a source that has tables. `transaction_bytes_max` limits the changes of one upstream
-/// transaction.
+/// The work of a source that has tables. `transaction_bytes_max` limits the changes that a MySQL
+/// source keeps in memory.
 pub fn source(
     outside: UpstreamContext<'_>,
     item: &Item,
-    transaction_bytes_max: usize,
+    #[cfg_attr(not(feature = "mysql"), expect(unused_variables))] transaction_bytes_max: usize,
 ) -> Result<Arc<dyn Connector>> {
     match item.origin() {
-        Some(Origin::Postgres(_)) => {
-            let mut source = postgres::source(outside, item)?;
-            source.limits.transaction_bytes_max = transaction_bytes_max;
-            Ok(Arc::new(source))
-        }
+        Some(Origin::Postgres(_)) => Ok(Arc::new(postgres::source(outside, item)?)),
         Some(Origin::Generator(origin)) => Ok(Arc::new(generator::source(
             outside.state.catalog(),
             item.id,

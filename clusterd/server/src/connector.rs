@@ -11,6 +11,7 @@
 mod feed;
 mod loads;
 mod order;
+mod pending;
 mod report;
 mod table_rows;
 mod target;
@@ -43,8 +44,7 @@ const START_AGAIN: Duration = Duration::from_millis(100);
 const TRY_AGAIN: Duration = Duration::from_secs(10);
 /// Attempts to drop the slot of a dropped source: an hour of them.
 const DROP_ATTEMPTS: usize = 360;
-/// The changes of one upstream transaction may use the node's memory limit divided by this. They
-/// exist up to three times while they are committed.
+/// The changes that a MySQL source cannot stage may use the node's memory limit divided by this.
 const TRANSACTION_PART: u64 = 12;
 
 /// A running source or sink.

@@ -7,7 +7,7 @@
 use std::io::Write as _;
 use std::process::Command;
 
-use harness::Sql;
+use harness::{Launch, Sql};
 
 use crate::support::node::Node;
 
@@ -45,12 +45,16 @@ pub fn required_namespace() -> Option<Vec<&'static str>> {
 }
 
 pub fn node_on_small_disk() -> Option<Node> {
+    node_on_disk(DISK_MB, |launch| launch)
+}
+
+pub fn node_on_disk(size_mb: usize, change: fn(Launch) -> Launch) -> Option<Node> {
     let mut words = required_namespace()?;
     let script = format!(
-        "d=$3; mkdir -p \"$d\" && mount -t tmpfs -o size={DISK_MB}m none \"$d\" && exec \"$@\""
+        "d=$3; mkdir -p \"$d\" && mount -t tmpfs -o size={size_mb}m none \"$d\" && exec \"$@\""
     );
     words.extend(["sh", "-c", &script, "sh"]);
-    Some(Node::start_with(|launch| launch.wrapper(&words)))
+    Some(Node::start_with(|launch| change(launch).wrapper(&words)))
 }
 
 /// Inserts until the server refuses; its SQLSTATE and the number of acknowledged rows.

@@ -230,7 +230,7 @@ async fn names_need_not_be_plain() {
 }
 
 #[tokio::test]
-async fn a_transaction_above_the_limit_fails_the_source() {
+async fn an_event_above_the_limit_fails_the_source() {
     let server = shared_server();
     let schema = Schema::create(
         &server,
@@ -242,7 +242,9 @@ async fn a_transaction_above_the_limit_fails_the_source() {
         ..schema.source().await
     };
     let (runner, database) = Runner::streaming(&source).await;
-    schema.execute("insert into t values (1, repeat('x', 30000)); insert into t select 2, v from t union select 3, v from t");
+    schema.execute(
+        "insert into t values (1, repeat('x', 30000)); insert into t select 2, concat(v, v) from t",
+    );
     assert_failure(
         &runner.failure().await,
         FailureKind::Final,
@@ -250,4 +252,32 @@ async fn a_transaction_above_the_limit_fails_the_source() {
         "REFRESH",
     );
     assert_eq!(database.text(id_of(&source, "t")).len(), 1);
+}
+
+#[tokio::test]
+async fn a_large_transaction_is_staged_without_what_it_rolls_back() {
+    let server = shared_server();
+    let schema = Schema::create(&server, "large",
+        "create table t (id int primary key, n int, v text); create table plain (id int) engine = MyISAM;
+         insert into t with recursive g (i) as (select 1 union all select i + 1 from g where i < 200) select i, 0, repeat('x', 1000) from g");
+    let found = schema.found().await;
+    let source = Source {
+        transaction_bytes_max: 50_000,
+        ..schema.source_of([found[1].select(&[], &[]).expect("a table")])
+    };
+    let (_runner, database) = Runner::streaming(&source).await;
+    let id = id_of(&source, "t");
+    for sql in [
+        "begin; update t set n = 1; update t set id = -id; delete from t where id < -190; commit",
+        "begin; update t set n = 2; savepoint s; insert into plain values (1); delete from t; rollback to s;
+         update t set n = 9; rollback to s; update t set id = -id where id > -50; commit",
+        "xa start 'large'; delete from t; xa end 'large'; xa prepare 'large'; xa rollback 'large'; update t set n = 3",
+    ] {
+        let before = database.text(id);
+        schema.execute(sql);
+        soon(sql, database.until(|| database.text(id) != before)).await;
+        let first_change = database.text(id);
+        schema.until_equal(&source, &database, "t").await;
+        assert_eq!(first_change, database.text(id), "{sql}");
+    }
 }

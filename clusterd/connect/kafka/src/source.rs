@@ -286,7 +286,7 @@ async fn difference(target: &dyn Target, changes: Changes) -> Result<Vec<TableCh
     let old = if is_new || keys.is_empty() {
         vec![None; keys.len()]
     } else {
-        target.lookup(table, keys).await?
+        target.lookup_all(table, &keys).await?
     };
     assert_eq!(old.len(), new.len(), "an answer for each key");
     for (old, new) in old.into_iter().zip(new).filter(|(old, new)| old != new) {

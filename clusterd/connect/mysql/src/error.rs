@@ -73,7 +73,9 @@ pub(crate) enum Error {
         place: BinlogPosition,
         problem: Unreadable,
     },
-    #[error("the transaction after {place} has more than {bytes_max} bytes")]
+    #[error("a transaction has rolled back changes that were staged")]
+    StagedRollback,
+    #[error("the transaction after {place} needs more than {bytes_max} bytes of memory")]
     LongTransaction {
         place: BinlogPosition,
         bytes_max: usize,
@@ -230,6 +232,7 @@ impl From<Error> for Failure {
             Error::Lost(_)
             | Error::Timeout { .. }
             | Error::Protocol(_)
+            | Error::StagedRollback
             | Error::SnapshotMissed { .. } => (Transient, None),
             Error::Server { code, .. } => (Transient, server_hint(code).and_then(hint)),
             Error::NoReplication(_) => {

@@ -39,6 +39,7 @@ mod inspect;
 mod json;
 mod layout;
 mod log;
+mod open_changes;
 mod overlay;
 mod position;
 mod received;

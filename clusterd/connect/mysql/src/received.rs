@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::mem;
 
 use connect::TableId;
-use connect::batch::Change;
+use connect::batch::{Change, PIECE_BYTES};
 use mysql_async::binlog::BinlogChecksumAlg;
 use mysql_async::binlog::events::Event;
 
@@ -13,6 +13,7 @@ use crate::error::{Error, Problem, Unreadable};
 use crate::input::Input;
 use crate::layout::{Layout, Operation};
 use crate::log::event;
+use crate::open_changes::{OpenChanges, Savepoint};
 use crate::statement::{Effect, Statement, is_same_name};
 use crate::{BinlogPosition, Position, Source};
 
@@ -23,8 +24,6 @@ const IGNORABLE: u16 = 0x80;
 const ENDS_STATEMENT: u64 = 0x01;
 /// A flag of MariaDB's GTID event: one statement follows, without BEGIN and COMMIT.
 const STANDALONE: u8 = 0x01;
-/// Overhead of a savepoint in the size of a transaction, on top of its name.
-const SAVEPOINT_BYTES: usize = 64;
 
 /// The changes received since the last commit began.
 pub(crate) struct Received<'a> {
@@ -40,6 +39,7 @@ pub(crate) struct Received<'a> {
     /// The file that the next format event begins.
     next_file: Option<String>,
     open: Option<Transaction<'a>>,
+    changes: OpenChanges,
 }
 
 /// A transaction whose end has not come yet.
@@ -49,10 +49,6 @@ struct Transaction<'a> {
     has_begun: bool,
     /// The transaction's events were unpacked from one compressed event, and share its position.
     is_compressed: bool,
-    changes: Vec<(TableId, Change)>,
-    bytes: usize,
-    /// Names, each with the number of changes before it.
-    savepoints: BTreeMap<String, usize>,
     /// By the server's number of a table: the tables here that follow it.
     layouts: BTreeMap<u64, Vec<(TableId, Layout<'a>)>>,
 }
@@ -74,6 +70,7 @@ impl<'a> Received<'a> {
             offset: position.place.offset,
             next_file: None,
             open: None,
+            changes: OpenChanges::default(),
         }
     }
 
@@ -90,6 +87,26 @@ impl<'a> Received<'a> {
     pub(crate) fn take(&mut self) -> (Vec<(TableId, Change)>, Position) {
         self.ready_bytes = 0;
         (mem::take(&mut self.ready), self.complete.clone())
+    }
+
+    /// Whether the open transaction has so many changes that they have to be staged.
+    pub(crate) fn has_piece(&self) -> bool {
+        self.changes.unstaged_bytes() > PIECE_BYTES.min(self.source.transaction_bytes_max / 4)
+    }
+
+    pub(crate) fn take_piece(&mut self) -> Vec<(TableId, Change)> {
+        self.changes.take_piece()
+    }
+
+    /// Whether a commit would include half of a transaction.
+    pub(crate) fn is_divided(&self) -> bool {
+        self.changes.is_divided()
+    }
+
+    /// Prepares for the events after the last whole transaction to come again.
+    pub(crate) fn rewind(&mut self) {
+        self.changes.rewind();
+        (self.open, self.offset) = (None, self.complete.place.offset);
     }
 
     /// Takes in the next event. After an error, what is ready can still be committed.
@@ -135,7 +152,7 @@ impl<'a> Received<'a> {
         let bytes_max = self.source.transaction_bytes_max;
         match &self.open {
             None => self.complete.place.offset = self.offset,
-            Some(open) if open.bytes > bytes_max => {
+            Some(_) if self.changes.memory_bytes() > bytes_max => {
                 let place = self.complete.place.clone();
                 return Err(Error::LongTransaction { place, bytes_max });
             }
@@ -147,7 +164,9 @@ impl<'a> Received<'a> {
     fn begin_file(&mut self, created: u32, offset: u64) -> Result<(), Error> {
         let file = self.next_file.take().ok_or_else(|| self.damaged())?;
         // A transaction that a crash has cut off was rolled back.
-        self.open = None;
+        if self.open.is_some() {
+            self.end(false, true)?;
+        }
         self.offset = offset;
         self.complete.created = created;
         self.complete.place = BinlogPosition { file, offset };
@@ -190,11 +209,13 @@ impl<'a> Received<'a> {
         if !has_place {
             return Err(self.damaged());
         }
-        if let Some(open) = self.open.take().filter(|_| is_committed) {
-            let changes = open.changes.iter();
-            self.ready_bytes += changes.map(|(_, change)| change.bytes()).sum::<usize>();
-            self.ready.extend(open.changes);
+        if !is_committed {
+            self.changes.roll_back(Savepoint::default())?;
         }
+        let (changes, bytes) = mem::take(&mut self.changes).finish();
+        self.open = None;
+        self.ready.extend(changes);
+        self.ready_bytes += bytes;
         Ok(())
     }
 
@@ -214,17 +235,14 @@ impl<'a> Received<'a> {
             Effect::Begin => open.has_begun = true,
             Effect::Commit => return self.end(true, has_place),
             Effect::Rollback => return self.end(false, has_place),
-            Effect::Savepoint(name) => {
-                open.bytes += SAVEPOINT_BYTES + name.len();
-                open.savepoints.insert(name, open.changes.len());
-            }
+            Effect::Savepoint(name) => self.changes.set_savepoint(name),
             // The log has rows that were rolled back if the transaction has also written a table
             // without transactions.
-            Effect::RollbackTo(name) => match open.savepoints.get(&name) {
-                Some(count) => open.changes.truncate(*count),
+            Effect::RollbackTo(name) => match self.changes.savepoint(&name) {
+                Some(savepoint) => self.changes.roll_back(savepoint)?,
                 None => return Err(self.damaged()),
             },
-            Effect::Truncate(id) => open.changes.push((id, Change::Truncate)),
+            Effect::Truncate(id) => self.changes.push(id, Change::Truncate),
             Effect::Spoils(id, problem) => return Err(problem.of(id, &self.source.tables[&id])),
             Effect::CommitPrepared => return Err(self.unreadable(Unreadable::Xa)),
             Effect::Unknown => return Err(self.unreadable(Unreadable::Statement)),
@@ -286,9 +304,8 @@ impl<'a> Received<'a> {
         };
         for (id, layout) in layouts {
             let take = |change: Change| {
-                open.bytes += change.bytes();
-                open.changes.push((*id, change));
-                open.bytes <= self.source.transaction_bytes_max
+                self.changes.push(*id, change);
+                self.changes.memory_bytes() <= self.source.transaction_bytes_max
             };
             let read = operation
                 .clone()

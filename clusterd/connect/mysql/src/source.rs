@@ -25,7 +25,8 @@ pub struct Source {
     pub tables: BTreeMap<TableId, Table>,
     /// Size of all tables that are copied together.
     pub copy_bytes_max: u64,
-    /// Size of the changes of one upstream transaction. They are in memory until its end.
+    /// Memory for the parts of a transaction that cannot be staged: its savepoints, the changes of one
+    /// event, and those that are logged while a snapshot begins.
     pub transaction_bytes_max: usize,
 }
 

@@ -4,9 +4,9 @@
 use std::future::pending;
 use std::time::Duration;
 
-use connect::batch::{Batch, Written};
+use connect::batch::{Batch, Change, Written};
 use connect::recency::beside;
-use connect::{Run, State};
+use connect::{Run, State, TableId};
 use futures::FutureExt;
 use host::{BoxFuture, Instant};
 use mysql_async::binlog::events::Event;
@@ -76,8 +76,10 @@ pub(crate) async fn stream(
             stream.commit_next(position);
         }
         if stream.committing.is_none() {
-            if let Some(error) = failed {
-                return Err(error);
+            match failed.take() {
+                None => {}
+                Some(Error::StagedRollback) => stream.rewind().await?,
+                Some(error) => return Err(error),
             }
             if stream.is_at_end() {
                 return Ok(());
@@ -88,6 +90,7 @@ pub(crate) async fn stream(
             applied.send_if_modified(|applied| {
                 std::mem::replace(applied, complete.clone()) != *complete
             });
+            stream.stage_next(position)?;
         }
         let is_reading = failed.is_none() && !stream.is_full();
         let step = tokio::select! {
@@ -140,25 +143,47 @@ impl Stream<'_> {
 
     /// Whether enough is waiting for the commit that runs, or all that is wanted.
     fn is_full(&self) -> bool {
-        self.received.ready_bytes() >= BATCH_BYTES || self.is_at_end()
+        self.received.ready_bytes() >= BATCH_BYTES || self.received.has_piece() || self.is_at_end()
     }
 
     /// Begins to commit what there is after the committed position.
     fn commit_next(&mut self, committed: &Position) {
+        if self.received.is_divided() {
+            return;
+        }
         let is_idle = self.run.clock.now().since(self.committed_at) >= IDLE_COMMIT_INTERVAL;
         let has_moved = self.received.complete() != committed;
         if self.received.ready_bytes() > 0 || (has_moved && (is_idle || self.is_at_end())) {
             let (changes, position) = self.received.take();
             let (source, target) = (self.source, self.run.target);
             self.committing = Some(Box::pin(async move {
-                let mut batch = Batch::default();
-                for (id, change) in changes {
-                    batch.add(id, || source.tables[&id].full_name(), change)?;
-                }
+                let batch = batch_of(source, changes)?;
                 let written = batch.commit(target, position.to_string()).await?;
                 Ok((position, written))
             }));
         }
+    }
+
+    /// Begins to stage a piece of a large transaction. All earlier transactions are committed.
+    fn stage_next(&mut self, committed: &Position) -> Result<(), Error> {
+        if self.received.has_piece() {
+            let piece = batch_of(self.source, self.received.take_piece())?;
+            let (target, position) = (self.run.target, committed.clone());
+            self.committing = Some(Box::pin(async move {
+                Ok((position, piece.stage(target).await?))
+            }));
+        }
+        Ok(())
+    }
+
+    /// Drops the staged pieces of the open transaction, and reads it again.
+    async fn rewind(&mut self) -> Result<(), Error> {
+        self.run.target.unstage().await;
+        self.received.rewind();
+        let session = Session::open(&self.source.server, self.run.clock).await?;
+        self.run.target.verify_claim().await?;
+        self.log = Log::follow(session, self.source.server_id, self.received.complete()).await?;
+        Ok(())
     }
 
     fn committed(&mut self, written: Written) {
@@ -200,4 +225,12 @@ impl Stream<'_> {
             Ok(())
         }
     }
+}
+
+fn batch_of(source: &Source, changes: Vec<(TableId, Change)>) -> Result<Batch, Error> {
+    let mut batch = Batch::default();
+    for (id, change) in changes {
+        batch.add(id, || source.tables[&id].full_name(), change)?;
+    }
+    Ok(batch)
 }

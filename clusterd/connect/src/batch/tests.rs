@@ -1,6 +1,8 @@
+use futures::FutureExt;
 use proptest::prelude::*;
 
 use super::*;
+use crate::model::{Database, Table};
 
 const ID: TableId = repr::GlobalId(1);
 
@@ -43,16 +45,33 @@ fn difference(
     for change in changes {
         batch.add(ID, name, change)?;
     }
-    let rows: BTreeMap<Row, Row> = stored
+    resolve(batch, stored)
+}
+
+pub(crate) fn resolve(
+    batch: Batch,
+    stored: &[(i32, &str, &str)],
+) -> Result<Vec<TableChanges>, Error> {
+    let table = Table {
+        types: vec![SqlType::Int32, SqlType::Text, SqlType::Text],
+        key: vec![0],
+    };
+    let target = Database::new([(ID, table)].into()).access();
+    let rows = stored
         .iter()
-        .map(|(id, a, b)| (key(*id), row(*id, a, b)))
+        .map(|(id, a, b)| (row(*id, a, b), 1))
         .collect();
-    let mut found = Stored::new();
-    for (id, keys) in batch.wanted() {
-        let find = |key: Row| Some((key.clone(), rows.get(&key)?.clone()));
-        found.insert(id, keys.into_iter().filter_map(find).collect());
-    }
-    batch.finish(found)
+    let resolved = async {
+        target
+            .stage_piece(vec![TableChanges {
+                table: ID,
+                truncate: false,
+                rows,
+            }])
+            .await?;
+        Ok(batch.resolve(&*target).await?.changes)
+    };
+    resolved.now_or_never().expect("the model does not wait")
 }
 
 /// The rows of the only change.
@@ -112,8 +131,8 @@ fn an_emptied_table_needs_no_lookup() {
     for change in changes {
         batch.add(ID, name, change).expect("a change that fits");
     }
-    assert_eq!(batch.wanted(), vec![]);
-    let changes = batch.finish(Stored::new());
+    // A lookup would find the key of the new row taken.
+    let changes = resolve(batch, &[(1, "x", "y")]);
     let expected = TableChanges {
         table: ID,
         truncate: true,

@@ -23,6 +23,8 @@ pub(super) struct Received {
     end: Lsn,
     /// The transaction that is being received.
     open: Option<Open>,
+    /// Whether a piece of a transaction was taken whose rest is not in `ready`.
+    is_divided: bool,
     /// The published tables by OID, as they were described last; `None` for those that the source
     /// does not have.
     relations: BTreeMap<u32, Option<Arc<Described>>>,
@@ -66,6 +68,7 @@ impl Received {
             taken: start,
             end: end.unwrap_or(Lsn(u64::MAX)),
             open: None,
+            is_divided: false,
             relations: BTreeMap::new(),
             reader: RowReader::default(),
         }
@@ -93,6 +96,29 @@ impl Received {
             batch: mem::take(&mut self.ready),
             lsn: self.complete,
         }
+    }
+
+    /// Whether the open transaction has so many changes that they have to be staged.
+    pub(super) fn has_piece(&self, source: &Source) -> bool {
+        let open = self.open.as_ref();
+        open.is_some_and(|open| open.bytes >= source.limits.piece_bytes && open.changes.len() > 1)
+    }
+
+    /// Takes out the changes of the open transaction. The last one stays, so that the end of the
+    /// transaction has something to commit.
+    pub(super) fn take_piece(&mut self, source: &Source) -> Result<Batch, Error> {
+        let (open, mut piece) = (self.open.as_mut().ok_or_else(outside)?, Batch::default());
+        self.is_divided = true;
+        for (id, change) in open.changes.drain(..open.changes.len().saturating_sub(1)) {
+            piece.add(id, || source.tables[&id].full_name(), change)?;
+        }
+        open.bytes -= piece.bytes();
+        Ok(piece)
+    }
+
+    /// Whether a commit would include half of a transaction.
+    pub(super) fn is_divided(&self) -> bool {
+        self.is_divided
     }
 
     /// The server has sent everything before this place. While it sends a transaction, that does
@@ -124,6 +150,7 @@ impl Received {
                     }
                 }
                 self.complete = self.complete.max(end);
+                self.is_divided = false;
             }
             Message::Relation(relation) => {
                 let described = describe(source, &relation)?;
@@ -134,7 +161,7 @@ impl Received {
                 if let Some((described, table)) = self.ours(source, table)? {
                     let fields = described.fields(&new, None)?;
                     let new = self.reader.read(described.id, table, fields)?;
-                    self.push(source, described.id, Change::Insert(new))?;
+                    self.push(described.id, Change::Insert(new))?;
                 }
             }
             Message::Update { table, old, new } => {
@@ -148,7 +175,7 @@ impl Received {
                             self.reader.read_key(described.id, table, old)?
                         }
                     };
-                    self.push(source, described.id, Change::Update { key, new })?;
+                    self.push(described.id, Change::Update { key, new })?;
                 }
             }
             Message::Delete { table, old } => {
@@ -156,13 +183,13 @@ impl Received {
                     let (Old::Key(old) | Old::Row(old)) = &old;
                     let old = described.fields(old, None)?;
                     let key = self.reader.read_key(described.id, table, old)?;
-                    self.push(source, described.id, Change::Delete { key })?;
+                    self.push(described.id, Change::Delete { key })?;
                 }
             }
             Message::Truncate { tables } => {
                 for table in tables {
                     if let Some((described, _)) = self.ours(source, table)? {
-                        self.push(source, described.id, Change::Truncate)?;
+                        self.push(described.id, Change::Truncate)?;
                     }
                 }
             }
@@ -184,19 +211,11 @@ impl Received {
         }
     }
 
-    fn push(&mut self, source: &Source, id: TableId, change: Change) -> Result<(), Error> {
+    fn push(&mut self, id: TableId, change: Change) -> Result<(), Error> {
         let open = self.open.as_mut().ok_or_else(outside)?;
         open.bytes += change.bytes();
         open.changes.push((id, change));
-        let bytes_max = source.limits.transaction_bytes_max;
-        if open.bytes > bytes_max {
-            Err(Error::LongTransaction {
-                place: self.reader.place,
-                bytes_max,
-            })
-        } else {
-            Ok(())
-        }
+        Ok(())
     }
 }
 

@@ -75,8 +75,8 @@ pub struct Limits {
     /// Whole upstream transactions are gathered into one commit up to this size. While a commit
     /// runs and as much is waiting, nothing is read from the socket.
     pub batch_bytes: usize,
-    /// Size of the changes of one upstream transaction. They are in memory until its end.
-    pub transaction_bytes_max: usize,
+    /// A larger upstream transaction is staged in pieces of this size.
+    pub piece_bytes: usize,
 }
 
 impl Default for Limits {
@@ -85,7 +85,7 @@ impl Default for Limits {
             copy_bytes_max: 1 << 30,
             copy_readers: 4,
             batch_bytes: 1 << 20,
-            transaction_bytes_max: 1 << 30,
+            piece_bytes: crate::batch::PIECE_BYTES,
         }
     }
 }

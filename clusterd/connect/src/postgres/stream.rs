@@ -13,6 +13,7 @@ use super::RunContext;
 use super::received::{Ready, Received};
 use super::standby::{self, StandbyRole};
 use super::wire::Connection;
+use crate::batch::Written;
 use crate::error::quote_name;
 use crate::{Error, Lsn, Position, State, Target};
 
@@ -79,6 +80,7 @@ pub(super) async fn stream(
                 return Ok(());
             }
             stream.show_applied();
+            stream.stage_next()?;
         }
         let is_reading = failed.is_none() && !stream.is_full();
         let step = tokio::select! {
@@ -109,6 +111,7 @@ struct Stream<'a> {
     received: Received,
     /// The last committed position.
     position: Position,
+    /// A commit, or the staging of a piece, which leaves the position as it is.
     committing: Option<Committing<'a>>,
     /// When the server last sent something.
     heard_at: Instant,
@@ -132,9 +135,10 @@ async fn finished(committing: &mut Option<Committing<'_>>) -> Result<Committed, 
 }
 
 impl Stream<'_> {
-    /// Whether to stop reading: a full batch awaits its commit, or the end position is reached.
+    /// Whether to stop reading: a full batch or piece is waiting, or the end position is reached.
     fn is_full(&self) -> bool {
         self.received.ready_bytes() >= self.surroundings.source.limits.batch_bytes
+            || self.received.has_piece(self.surroundings.source)
             || self.received.is_at_end()
     }
 
@@ -150,6 +154,9 @@ impl Stream<'_> {
 
     /// Starts to commit the complete transactions received so far.
     fn commit_next(&mut self) {
+        if self.received.is_divided() {
+            return;
+        }
         let RunContext { clock, target, .. } = self.surroundings;
         let is_idle = clock.now().since(self.committed_at) >= IDLE_COMMIT_INTERVAL
             || self.standby_role() == StandbyRole::Required;
@@ -165,11 +172,24 @@ impl Stream<'_> {
         }
     }
 
+    /// Starts to stage a piece of a large transaction. All earlier transactions are committed.
+    fn stage_next(&mut self) -> Result<(), Error> {
+        let RunContext { source, target, .. } = self.surroundings;
+        if self.received.has_piece(source) {
+            let (piece, lsn) = (self.received.take_piece(source)?, self.position.lsn);
+            self.committing = Some(Box::pin(async move {
+                let Written { rows, bytes } = piece.stage(target).await?;
+                Ok(Committed { lsn, rows, bytes })
+            }));
+        }
+        Ok(())
+    }
+
     fn committed(&mut self, committed: Committed) {
         self.position.lsn = committed.lsn;
         self.committed_at = self.surroundings.clock.now();
         self.surroundings.status.send_modify(|status| {
-            status.applied = committed.lsn;
+            status.applied = status.applied.max(committed.lsn);
             status.rows += committed.rows;
             status.bytes += committed.bytes;
         });

@@ -76,6 +76,13 @@ impl Loads {
         })
     }
 
+    /// Adds rows that are in parts already.
+    pub fn add(&mut self, shard: ShardId, load: Forest) {
+        if !load.is_empty() {
+            self.tables.entry(shard).or_default().finished.push(load);
+        }
+    }
+
     fn close(&mut self, kept: usize) -> Result<()> {
         for writer in self.writers.drain(kept.min(self.writers.len())..) {
             self.tables

@@ -9,6 +9,7 @@
 
 use super::RunnerSpec;
 use super::loads::Loads;
+use super::pending::PendingWrites;
 use super::report::status_name;
 use super::table_rows::TableRows;
 use catalog::Item;
@@ -50,6 +51,7 @@ pub(super) struct Tables {
     /// Locked during each commit, so that the runner has one in flight.
     known: Mutex<RunnerState>,
     loads: parking_lot::Mutex<Loads>,
+    pending: Arc<Mutex<PendingWrites>>,
 }
 
 /// The runner's view of its claim, its progress and its staged chunks.
@@ -163,6 +165,10 @@ impl Tables {
             rates: parking_lot::Mutex::default(),
             known: Mutex::default(),
             loads: parking_lot::Mutex::default(),
+            pending: Arc::new(Mutex::new(PendingWrites::new(
+                adapter.env.files(),
+                adapter.clusters.memory_limit_bytes(),
+            ))),
         }
     }
 
@@ -269,22 +275,63 @@ impl Tables {
         self.send_txn(empty).await
     }
 
-    /// The writes for the log: the changes that do not go into loads.
-    fn writes(&self, changes: Vec<TableChanges>) -> Result<Vec<Write>, TargetError> {
-        let state = self.adapter.env.storage().view();
-        let write = |changes: TableChanges| {
-            let mut write = Write {
-                shard: shard_of(&state, changes.table)?,
-                updates: changes.rows,
-                truncate: changes.truncate,
-            };
-            self.loads
-                .lock()
-                .divert(&state, self.adapter.env.files().config(), &mut write)
-                .map_err(failure)?;
-            Ok(write)
-        };
-        changes.into_iter().map(write).collect()
+    /// The state with the runner's last commit, which this node may not have applied yet.
+    async fn own_state(&self) -> Result<Arc<State>, TargetError> {
+        let (since, env) = (self.known.lock().await.since, &self.adapter.env);
+        env.wait_for_time(since).await.map_err(failure)?;
+        Ok(env.storage().view())
+    }
+
+    /// Works on the pending writes on another thread. That may take minutes, during which the runner
+    /// has to answer its upstream server.
+    async fn with_pending<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut PendingWrites, &State) -> Result<T, SqlError> + Send + 'static,
+    ) -> Result<T, TargetError> {
+        let mut pending = Arc::clone(&self.pending).lock_owned().await;
+        let state = self.own_state().await?;
+        let work = move || work(&mut pending, &state);
+        node::env::transfer::blocking(&self.adapter.env, work)
+            .await
+            .map_err(failure)
+    }
+
+    /// The writes for the log: the changes that neither stay pending nor go into loads.
+    async fn writes(&self, changes: Vec<TableChanges>) -> Result<Vec<Write>, TargetError> {
+        let (state, mut writes) = (self.adapter.env.storage().view(), vec![]);
+        for changes in changes {
+            let write = write_of(&state, changes)?;
+            if self.pending.lock().await.wants(&state, &write) {
+                self.with_pending(|pending, state| pending.add(state, write))
+                    .await?;
+            } else {
+                writes.push(self.divert(&state, write)?);
+            }
+        }
+        Ok(writes)
+    }
+
+    /// Turns the pending writes into loads and writes for the log.
+    async fn finish_pending(&self) -> Result<Vec<Write>, TargetError> {
+        let mut writes = vec![];
+        if self.pending.lock().await.is_empty() {
+            return Ok(writes);
+        }
+        for (write, load) in self.with_pending(PendingWrites::finish).await? {
+            let write = self.divert(&self.adapter.env.storage().view(), write)?;
+            self.loads.lock().add(write.shard, load);
+            writes.push(write);
+        }
+        Ok(writes)
+    }
+
+    fn divert(&self, state: &State, mut write: Write) -> Result<Write, TargetError> {
+        let config = self.adapter.env.files().config();
+        self.loads
+            .lock()
+            .divert(state, config, &mut write)
+            .map_err(failure)?;
+        Ok(write)
     }
 
     /// Sends chunks of the next commit, after those of earlier calls. The chunks wait on the
@@ -423,6 +470,14 @@ async fn propose_chunks(
     Ok(())
 }
 
+fn write_of(state: &State, changes: TableChanges) -> Result<Write, TargetError> {
+    Ok(Write {
+        shard: shard_of(state, changes.table)?,
+        updates: changes.rows,
+        truncate: changes.truncate,
+    })
+}
+
 fn shard_of(state: &State, table: TableId) -> Result<ShardId, TargetError> {
     let shard = state.catalog().item(table).and_then(|item| item.shard());
     // The table was dropped, so another runner is about to start.
@@ -484,44 +539,42 @@ impl Target for Tables {
         })
     }
 
-    fn lookup(
-        &self,
+    fn lookup<'a>(
+        &'a self,
         table: TableId,
-        keys: Vec<Row>,
-    ) -> BoxFuture<'_, Result<Vec<Option<Row>>, TargetError>> {
+        keys: &'a [Row],
+    ) -> BoxFuture<'a, Result<Vec<Option<Row>>, TargetError>> {
         Box::pin(async move {
-            // This node may not have applied the last commit yet.
-            let since = self.known.lock().await.since;
-            let env = &self.adapter.env;
-            env.wait_for_time(since).await.map_err(failure)?;
-            let state = env.storage().view();
-            let shard = state.shard(shard_of(&state, table)?);
-            let shard = shard.ok_or(TargetError::Deposed)?;
-            let find = |key: &Row| {
-                let mut found = None;
-                shard
-                    .table()
-                    .lookup(0, key.as_ref(), state.last_ts(), |row, count| {
-                        if count > 0 {
-                            found = Some(row.to_row());
-                        }
-                    })?;
-                Ok(found)
-            };
-            keys.iter()
-                .map(find)
-                .collect::<Result<_, _>>()
+            let state = self.own_state().await?;
+            let pending = self.pending.lock().await;
+            pending
+                .lookup(&state, shard_of(&state, table)?, keys)
                 .map_err(failure)
         })
     }
 
+    fn stage_piece(&self, changes: Vec<TableChanges>) -> BoxFuture<'_, Result<(), TargetError>> {
+        Box::pin(async move {
+            for changes in changes {
+                let write = write_of(&self.adapter.env.storage().view(), changes)?;
+                self.with_pending(|pending, state| pending.add(state, write))
+                    .await?;
+            }
+            Ok(())
+        })
+    }
+
     fn stage(&self, changes: Vec<TableChanges>) -> BoxFuture<'_, Result<(), TargetError>> {
-        Box::pin(async move { self.send_chunks(into_chunks(self.writes(changes)?)).await })
+        Box::pin(async move {
+            self.send_chunks(into_chunks(self.writes(changes).await?))
+                .await
+        })
     }
 
     fn unstage(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             *self.loads.lock() = Loads::default();
+            self.pending.lock().await.clear();
             let mut known = self.known.lock().await;
             if let Some(sending) = known.sending.take() {
                 // Calls that were dropped may still be sending.
@@ -542,9 +595,10 @@ impl Target for Tables {
         copied: Vec<TableId>,
     ) -> BoxFuture<'_, Result<(), TargetError>> {
         Box::pin(async move {
-            let writes = self.writes(changes);
+            let mut writes = self.writes(changes).await?;
+            writes.extend(self.finish_pending().await?);
             let (loads, env) = (std::mem::take(&mut *self.loads.lock()), &self.adapter.env);
-            let (mut chunks, files) = (into_chunks(writes?), Arc::clone(env.files()));
+            let (mut chunks, files) = (into_chunks(writes), Arc::clone(env.files()));
             let loads = if loads.is_empty() {
                 vec![]
             } else {

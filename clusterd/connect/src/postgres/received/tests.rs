@@ -30,7 +30,7 @@ fn source() -> Source {
         slot: "s".to_owned(),
         tables: BTreeMap::from([(GlobalId(1), table)]),
         limits: Limits {
-            transaction_bytes_max: 1000,
+            piece_bytes: 1000,
             ..Limits::default()
         },
     }
@@ -97,7 +97,7 @@ fn only_whole_transactions_are_ready() {
     received.keepalive(Lsn(40));
     let ready = received.take();
     assert_eq!((ready.lsn, received.ready_bytes()), (Lsn(25), 0));
-    let changes = ready.batch.finish(BTreeMap::new());
+    let changes = crate::batch::tests::resolve(ready.batch, &[]);
     let rows = &changes.expect("changes that fit")[0].rows;
     let row = repr::Row::pack_slice(&[repr::Datum::Int32(5), repr::Datum::String("a")]);
     assert_eq!(rows, &[(row, 1)]);
@@ -116,7 +116,6 @@ fn other_tables_only_move_the_position() {
 
 #[test]
 fn what_does_not_fit_is_an_error() {
-    let long = "x".repeat(600);
     let cases = [
         (vec![begin(), relation(7, "w", 25)], "column \"v\" is gone"),
         (
@@ -132,15 +131,6 @@ fn what_does_not_fit_is_an_error() {
         (
             vec![begin(), relation(7, "v", 25), insert(7, "\0")],
             "column \"v\"",
-        ),
-        (
-            vec![
-                begin(),
-                relation(7, "v", 25),
-                insert(7, &long),
-                insert(7, &long),
-            ],
-            "more than 1000 bytes",
         ),
     ];
     for (messages, expected) in cases {
@@ -177,4 +167,22 @@ fn a_stream_with_an_end_stops_exactly_there() {
     let mut received = Received::new(Lsn(10), Some(Lsn(30)));
     received.keepalive(Lsn(50));
     assert_eq!(received.complete(), Lsn(30));
+}
+
+#[test]
+fn the_end_of_a_large_transaction_always_leads_to_a_commit() {
+    let (source, mut received) = (source(), Received::new(Lsn(10), None));
+    let long = insert(7, &"x".repeat(600));
+    receive(
+        &mut received,
+        &[begin(), relation(7, "v", 25), long.clone()],
+    )
+    .expect("a beginning");
+    assert!(!received.has_piece(&source));
+    receive(&mut received, &[long]).expect("more of it");
+    assert!(received.has_piece(&source));
+    assert!(received.take_piece(&source).expect("a piece").bytes() > 600);
+    assert!(received.is_divided() && !received.has_piece(&source));
+    receive(&mut received, &[commit(20)]).expect("its end");
+    assert!(!received.is_divided() && received.ready_bytes() > 0);
 }
