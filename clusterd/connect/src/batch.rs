@@ -32,8 +32,15 @@ const MOVED_VALUES_BYTES: usize = 64 << 10;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     Insert(NewRow),
-    Update { key: Row, new: NewRow },
-    Delete { key: Row },
+    Update {
+        key: Row,
+        new: NewRow,
+    },
+    Delete {
+        key: Row,
+    },
+    /// Adds or removes copies of a row, in a table without a key.
+    Copies(Row, Diff),
     Truncate,
 }
 
@@ -60,6 +67,7 @@ impl Change {
                     + usize::from(moves_values) * MOVED_VALUES_BYTES
             }
             Change::Delete { key } => key.byte_len(),
+            Change::Copies(row, _) => row.byte_len(),
             Change::Truncate => 0,
         };
         mem::size_of::<Change>() + rows
@@ -81,6 +89,8 @@ struct Changed {
     /// The table was emptied; `keys` tells what happened afterwards.
     is_truncated: bool,
     keys: BTreeMap<Row, Entry>,
+    /// Takes the place of `keys` in a table without a key.
+    copies: BTreeMap<Row, Diff>,
 }
 
 /// A batch's net change to the row with one key.
@@ -215,9 +225,14 @@ impl Changed {
                 self.put(new.key, now)
             }
             Change::Delete { key } => self.remove(&key).map(drop),
+            Change::Copies(row, diff) => {
+                *self.copies.entry(row).or_default() += diff;
+                Ok(())
+            }
             Change::Truncate => {
                 self.is_truncated = true;
                 self.keys.clear();
+                self.copies.clear();
                 Ok(())
             }
         }
@@ -263,6 +278,10 @@ impl Changed {
         target: &dyn Target,
         output: &mut ResolvedRows,
     ) -> Result<(), Error> {
+        if !self.copies.is_empty() {
+            let changes = self.resolve_copies(table, target).await?;
+            return output.push(changes, target).await;
+        }
         self.fill_moved_rows(table, target).await?;
         let (keys, entries): (Vec<Row>, Vec<Entry>) = mem::take(&mut self.keys).into_iter().unzip();
         let (mut keys, mut entries, truncate) = (&keys[..], entries.into_iter(), self.is_truncated);
@@ -293,6 +312,34 @@ impl Changed {
                 return Ok(());
             }
         }
+    }
+
+    /// Checks that the table has the removed rows. The commit would fail the whole source otherwise.
+    async fn resolve_copies(
+        mut self,
+        table: TableId,
+        target: &dyn Target,
+    ) -> Result<TableChanges, Error> {
+        let (mut rows, truncate) = (
+            Vec::from_iter(mem::take(&mut self.copies)),
+            self.is_truncated,
+        );
+        rows.retain(|(_, diff)| *diff != 0);
+        let (removed, diffs): (Vec<Row>, Vec<Diff>) =
+            rows.iter().filter(|(_, diff)| *diff < 0).cloned().unzip();
+        let stored = target.count_rows(table, &removed).await?;
+        if stored
+            .iter()
+            .zip(diffs)
+            .any(|(count, diff)| truncate || count + diff < 0)
+        {
+            return Err(self.diverged(table, MISSING));
+        }
+        Ok(TableChanges {
+            table,
+            truncate,
+            rows,
+        })
     }
 
     /// Completes the rows that need values of another key, before a change of that key is staged.

@@ -162,8 +162,6 @@ impl fmt::Display for RowOrigin {
 pub enum KeyProblem {
     /// Neither a primary key nor another replica identity.
     Missing,
-    /// REPLICA IDENTITY FULL without a primary key.
-    Full,
     /// Not all columns of the key are published or wanted.
     Hidden,
 }
@@ -172,7 +170,6 @@ impl fmt::Display for KeyProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             KeyProblem::Missing => "has no primary key and no other replica identity",
-            KeyProblem::Full => "has REPLICA IDENTITY FULL, but no primary key",
             KeyProblem::Hidden => "does not publish all columns of its key",
         })
     }
@@ -277,8 +274,8 @@ impl Error {
                 ));
             }
             Error::NoKey { problem, .. } => match problem {
-                KeyProblem::Missing | KeyProblem::Full => {
-                    "Add a primary key that is not DEFERRABLE there, or set REPLICA IDENTITY USING INDEX."
+                KeyProblem::Missing => {
+                    "Add a primary key that is not DEFERRABLE there, or set REPLICA IDENTITY USING INDEX or FULL."
                 }
                 KeyProblem::Hidden => "Publish the columns of the key, and do not exclude them.",
             },

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use host::BoxFuture;
 use repr::format::to_text;
-use repr::{Datum, FormatCtx, Row, RowArena, SqlType};
+use repr::{Datum, Diff, FormatCtx, Row, RowArena, SqlType};
 use tokio::sync::watch;
 
 use crate::{Claim, Failure, TableChanges, TableId, Target, TargetError};
@@ -19,11 +19,11 @@ pub use clock::fast_clock;
 #[derive(Clone, Debug)]
 pub struct Table {
     pub types: Vec<SqlType>,
-    /// Empty: it has no key, and rows are only added.
+    /// Empty: it has no key.
     pub key: Vec<usize>,
 }
 
-/// Rows by their canonical keys.
+/// Rows by their canonical keys, or by numbers.
 type Rows = BTreeMap<Row, Row>;
 
 /// The tables of a source.
@@ -159,6 +159,9 @@ fn apply(
         stored.clear();
     }
     let definition = &tables[&table];
+    if definition.key.is_empty() {
+        return apply_without_key(stored, rows);
+    }
     let (removed, added): (Vec<_>, Vec<_>) = rows.into_iter().partition(|(_, diff)| *diff < 0);
     for (row, diff) in removed {
         assert_eq!(diff, -1);
@@ -167,14 +170,24 @@ fn apply(
     }
     for (row, diff) in added {
         assert_eq!(diff, 1);
-        let key = if definition.key.is_empty() {
-            Row::pack_slice(&[Datum::Int64(stored.len() as i64)])
-        } else {
-            key(definition, &row)
-        };
-        let old = stored.insert(key, row);
+        let old = stored.insert(key(definition, &row), row);
         assert_eq!(old, None, "a new row has a new key");
     }
+}
+
+fn apply_without_key(stored: &mut Rows, updates: Vec<(Row, Diff)>) {
+    let mut rows = Vec::from_iter(std::mem::take(stored).into_values());
+    for (row, diff) in updates {
+        for _ in diff..0 {
+            let at = rows.iter().position(|other| *other == row);
+            rows.swap_remove(at.expect("a removed row is one of the table"));
+        }
+        rows.extend((0..diff).map(|_| row.clone()));
+    }
+    *stored = (0..)
+        .map(|number| Row::pack_slice(&[Datum::Int64(number)]))
+        .zip(rows)
+        .collect();
 }
 
 fn key(table: &Table, row: &Row) -> Row {
@@ -227,6 +240,23 @@ impl Target for ModelTarget {
             let rows = state.pending.as_ref().unwrap_or(&state.rows).get(&table);
             let find = |key| rows.and_then(|rows| rows.get(key).cloned());
             Ok(keys.iter().map(find).collect())
+        })
+    }
+
+    fn count_rows<'a>(
+        &'a self,
+        table: TableId,
+        rows: &'a [Row],
+    ) -> BoxFuture<'a, Result<Vec<Diff>, TargetError>> {
+        Box::pin(async move {
+            (self.hook)(Step::Lookup).await?;
+            let state = self.own()?;
+            let stored = state.pending.as_ref().unwrap_or(&state.rows).get(&table);
+            let all = || stored.into_iter().flat_map(Rows::values);
+            Ok(rows
+                .iter()
+                .map(|row| all().filter(|other| *other == row).count() as Diff)
+                .collect())
         })
     }
 

@@ -16,7 +16,7 @@ pub struct TableChanges {
     pub table: TableId,
     /// First the table is emptied. Rows staged for it earlier are dropped.
     pub truncate: bool,
-    /// Rows with their multiplicity, 1 or -1. A table without a key may have a row several times. A
+    /// Rows with their multiplicity, which is 1 or -1 if the table has a key. A
     /// removed row is exactly one that the table has.
     pub rows: Vec<(Row, Diff)>,
 }
@@ -54,6 +54,13 @@ pub trait Target: Send + Sync {
         table: TableId,
         keys: &'a [Row],
     ) -> BoxFuture<'a, Result<Vec<Option<Row>>, TargetError>>;
+
+    /// How often a table without a key has each of these rows, at the same point as a lookup.
+    fn count_rows<'a>(
+        &'a self,
+        table: TableId,
+        rows: &'a [Row],
+    ) -> BoxFuture<'a, Result<Vec<Diff>, TargetError>>;
 
     /// Like [`Target::stage`], but lookups see the changes. This is how a large transaction arrives.
     fn stage_piece(&self, changes: Vec<TableChanges>) -> BoxFuture<'_, Result<(), TargetError>>;

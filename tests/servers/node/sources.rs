@@ -4,6 +4,7 @@
 mod delays;
 mod failures;
 mod kafka;
+mod keyless;
 mod large_changes;
 mod libpq;
 mod mysql;

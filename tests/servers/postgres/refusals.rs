@@ -62,7 +62,6 @@ async fn inspection_names_what_is_missing() {
     let texts = [
         refusal("no_key", &[], &[]),
         refusal("late", &[], &[]),
-        refusal("whole", &[], &[]),
         refusal("feels", &[], &["t", "p"]),
         refusal("feels", &["m", "p", "t"], &["id"]),
         refusal("feels", &["x"], &[]),
@@ -72,12 +71,13 @@ async fn inspection_names_what_is_missing() {
         [
             "table public.no_key has no primary key and no other replica identity",
             "table public.late has no primary key and no other replica identity",
-            "table public.whole has REPLICA IDENTITY FULL, but no primary key",
             "column \"m\" of table public.feels has type public.mood, which is not supported",
             "table public.feels does not publish all columns of its key",
             "table public.feels has no published column \"x\"",
         ]
     );
+    let whole = found.table("public", "whole").expect("a table");
+    assert!(whole.select(&[], &[]).expect("a table").key.is_empty());
     let feels = found.table("public", "feels").expect("a table");
     let feels = feels.select(&["m"], &["p", "t"]).expect("a table");
     assert_eq!(feels.columns.len(), 2);

@@ -43,6 +43,7 @@ impl Overlay {
                 self.rows.extend([(key, None), (new.key, Some(new.row))])
             }
             Change::Delete { key } => drop(self.rows.insert(key, None)),
+            Change::Copies(..) => unreachable!("every table from MySQL has a key"),
             Change::Truncate => {
                 self.is_truncated = true;
                 self.rows.clear();

@@ -150,6 +150,7 @@ fn changes_that_do_not_fit_are_errors() {
         vec![delete(), delete()],
         vec![Change::Truncate, delete()],
         // The row is not stored.
+        vec![Change::Copies(row(1, "a", "b"), -1)],
         vec![delete()],
         vec![update(1, new(1, Some("a"), None))],
     ];

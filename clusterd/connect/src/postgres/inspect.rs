@@ -116,7 +116,7 @@ impl FoundTable {
     ///
     /// # Errors
     /// If a column has a type that only works as text, if there is no column of a given name, or if
-    /// the rows have no key.
+    /// the table has no replica identity.
     pub fn select(&self, as_text: &[&str], excluded: &[&str]) -> Result<Table, Error> {
         let table = self.full_name();
         let is_column = |name: &str| self.columns.iter().any(|column| column.name == name);
@@ -151,7 +151,6 @@ impl FoundTable {
         let key: Option<Vec<usize>> = self.key.iter().map(place).collect();
         let problem = match (&key, self.is_identity_full) {
             (None, _) => Some(KeyProblem::Hidden),
-            (Some(key), true) if key.is_empty() => Some(KeyProblem::Full),
             (Some(key), false) if key.is_empty() => Some(KeyProblem::Missing),
             (Some(_), _) => None,
         };
@@ -361,10 +360,10 @@ async fn partitions_without_key(
     let sql = format!(
         "select c.oid::regclass::text, i.indexrelid is not null
          from pg_partition_tree({}) t join pg_class c on c.oid = t.relid left join pg_index i on {IDENTITY_INDEX}
-         where t.isleaf and c.relreplident <> 'f' and not array[{}]::name[] <@ array(
-           select attname from pg_attribute where attrelid = c.oid and attnum = any ((i.indkey::int2[])[:i.indnkeyatts - 1]))
+         where t.isleaf and c.relreplident <> 'f' and ({} or not array[{}]::name[] <@ array(
+           select attname from pg_attribute where attrelid = c.oid and attnum = any ((i.indkey::int2[])[:i.indnkeyatts - 1])))
          order by 1",
-        table.oid,
+        table.oid, key.is_empty(),
         key.join(",")
     );
     let partition = |row: &TextRow| {

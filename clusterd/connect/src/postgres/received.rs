@@ -159,6 +159,9 @@ impl Received {
             }
             Message::Insert { table, new } => {
                 if let Some((described, table)) = self.ours(source, table)? {
+                    if table.key.is_empty() {
+                        return self.push_copy(&described, table, described.fields(&new, None)?, 1);
+                    }
                     let fields = described.fields(&new, None)?;
                     let new = self.reader.read(described.id, table, fields)?;
                     self.push(described.id, Change::Insert(new))?;
@@ -167,6 +170,10 @@ impl Received {
             Message::Update { table, old, new } => {
                 if let Some((described, table)) = self.ours(source, table)? {
                     let new = described.fields(&new, old.as_ref())?;
+                    if table.key.is_empty() {
+                        self.remove_copy(&described, table, old.as_ref())?;
+                        return self.push_copy(&described, table, new, 1);
+                    }
                     let new = self.reader.read(described.id, table, new)?;
                     let key = match &old {
                         None => new.key.clone(),
@@ -180,6 +187,9 @@ impl Received {
             }
             Message::Delete { table, old } => {
                 if let Some((described, table)) = self.ours(source, table)? {
+                    if table.key.is_empty() {
+                        return self.remove_copy(&described, table, Some(&old));
+                    }
                     let (Old::Key(old) | Old::Row(old)) = &old;
                     let old = described.fields(old, None)?;
                     let key = self.reader.read_key(described.id, table, old)?;
@@ -211,11 +221,48 @@ impl Received {
         }
     }
 
+    /// Removes one of the equal rows of a table without a key.
+    fn remove_copy(
+        &mut self,
+        described: &Described,
+        table: &Table,
+        old: Option<&Old<'_>>,
+    ) -> Result<(), Error> {
+        match old {
+            Some(Old::Row(old)) => {
+                self.push_copy(described, table, described.fields(old, None)?, -1)
+            }
+            Some(Old::Key(_)) | None => Err(incomplete_row(described.id, table)),
+        }
+    }
+
+    fn push_copy<'a>(
+        &mut self,
+        described: &Described,
+        table: &Table,
+        fields: impl Fn(usize) -> Field<'a>,
+        diff: repr::Diff,
+    ) -> Result<(), Error> {
+        let read = self.reader.read(described.id, table, fields)?;
+        if !read.unchanged.is_empty() {
+            return Err(incomplete_row(described.id, table));
+        }
+        self.push(described.id, Change::Copies(read.row, diff))
+    }
+
     fn push(&mut self, id: TableId, change: Change) -> Result<(), Error> {
         let open = self.open.as_mut().ok_or_else(outside)?;
         open.bytes += change.bytes();
         open.changes.push((id, change));
         Ok(())
+    }
+}
+
+fn incomplete_row(id: TableId, table: &Table) -> Error {
+    Error::Diverged {
+        id,
+        table: table.full_name(),
+        difference: "it has no key here, and a row was changed without REPLICA IDENTITY FULL",
     }
 }
 

@@ -40,7 +40,7 @@ pub struct Table {
     pub name: String,
     /// The columns of rows here.
     pub columns: Vec<Column>,
-    /// Which columns tell the rows apart, upstream and here.
+    /// Which columns tell the rows apart, upstream and here. Empty: equal rows may occur.
     pub key: Vec<usize>,
 }
 

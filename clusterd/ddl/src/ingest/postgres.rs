@@ -66,6 +66,9 @@ pub(super) async fn add_tables(
         let table = table
             .and_then(|table| table.select(&text, &excluded))
             .map_err(to_sql_error)?;
+        if table.key.is_empty() && !level.has(repr::Feature::UpstreamMigrations) {
+            return Err(SqlError::needs_upgrade("an upstream table without a key"));
+        }
         draft.check_once(&wanted, |other| {
             parts(other).is_some_and(|(other, _)| other.oid == table.oid)
         })?;

@@ -90,6 +90,18 @@ impl PendingWrites {
         Ok(rows)
     }
 
+    /// See [`connect::Target::count_rows`].
+    pub fn count_rows(&self, state: &State, shard: ShardId, rows: &[Row]) -> Result<Vec<Diff>> {
+        let (table, pending) = (stored(state, shard)?.table(), self.tables.get(&shard));
+        let count = |row: &Row| {
+            let stored = table.copies_of(row.as_ref())?;
+            pending.map_or(Ok(stored), |pending| {
+                pending.copies_after(row.as_ref(), stored)
+            })
+        };
+        rows.iter().map(count).collect()
+    }
+
     /// Takes all writes: for each table those in memory, and a load that may be empty.
     pub fn finish(&mut self, state: &State) -> Result<Vec<(Write, Forest)>> {
         for shard in Vec::from_iter(self.tables.keys().copied()) {

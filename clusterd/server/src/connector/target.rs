@@ -553,6 +553,20 @@ impl Target for Tables {
         })
     }
 
+    fn count_rows<'a>(
+        &'a self,
+        table: TableId,
+        rows: &'a [Row],
+    ) -> BoxFuture<'a, Result<Vec<Diff>, TargetError>> {
+        Box::pin(async move {
+            let state = self.own_state().await?;
+            let pending = self.pending.lock().await;
+            pending
+                .count_rows(&state, shard_of(&state, table)?, rows)
+                .map_err(failure)
+        })
+    }
+
     fn stage_piece(&self, changes: Vec<TableChanges>) -> BoxFuture<'_, Result<(), TargetError>> {
         Box::pin(async move {
             for changes in changes {
