@@ -102,7 +102,7 @@ impl PendingWrites {
         rows.iter().map(count).collect()
     }
 
-    /// Takes all writes: for each table those in memory, and a load that may be empty.
+    /// Takes all writes: the rows of a table are either in its write or in its load.
     pub fn finish(&mut self, state: &State) -> Result<Vec<(Write, Forest)>> {
         for shard in Vec::from_iter(self.tables.keys().copied()) {
             match self.difference(state, shard) {
@@ -119,20 +119,25 @@ impl PendingWrites {
         }
         let finish = |(shard, table): (_, PendingUpdates)| {
             let truncate = table.truncates();
-            let (updates, load) = table.finish();
-            (
+            let (mut updates, mut load) = table.finish();
+            if !load.is_empty() {
+                let mut writer = state.load_writer(shard, truncate)?;
+                writer.push(&std::mem::take(&mut updates))?;
+                load = Forest::sum(&self.files.store(), vec![load, writer.finish()?])?;
+            }
+            Ok((
                 Write {
                     shard,
                     updates,
                     truncate,
                 },
                 load,
-            )
+            ))
         };
-        Ok(std::mem::take(&mut self.tables)
+        std::mem::take(&mut self.tables)
             .into_iter()
             .map(finish)
-            .collect())
+            .collect()
     }
 
     /// The effect of a truncation and the rows after it, if some stored rows stay.

@@ -29,10 +29,15 @@ use state::state::STORED_BYTES_MAX;
 use state::{Outcome, State, Txn};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tokio::sync::{Mutex, oneshot, watch};
 
 /// An error in the row of a source is cut to this length: it may quote a value.
 const ERROR_BYTES_MAX: usize = 2000;
+
+/// How long a large commit waits for its node to notice that its buffers were freed.
+const MEMORY_WAIT_MAX: Duration = Duration::from_secs(10);
 
 const SLOT_HINT: &str = "The upstream server first waits for all transactions that are writing. See pg_stat_activity there.";
 
@@ -311,18 +316,30 @@ impl Tables {
         Ok(writes)
     }
 
-    /// Turns the pending writes into loads and writes for the log.
-    async fn finish_pending(&self) -> Result<Vec<Write>, TargetError> {
-        let mut writes = vec![];
+    /// Turns the pending writes into loads, and adds the others to `writes`.
+    ///
+    /// A node that is short of memory refuses rows for the log, and the work on large loads may cause
+    /// that in every attempt. So beside loads, the rows are staged first, once memory is free again.
+    async fn finish_pending(&self, writes: &mut Vec<Write>) -> Result<(), TargetError> {
         if self.pending.lock().await.is_empty() {
-            return Ok(writes);
+            return Ok(());
         }
+        let env = &self.adapter.env;
         for (write, load) in self.with_pending(PendingWrites::finish).await? {
-            let write = self.divert(&self.adapter.env.storage().view(), write)?;
+            let write = self.divert(&env.storage().view(), write)?;
             self.loads.lock().add(write.shard, load);
             writes.push(write);
         }
-        Ok(writes)
+        if self.loads.lock().is_empty() {
+            return Ok(());
+        }
+        let clock = &*self.adapter.host.clock;
+        let began = clock.now();
+        while env.memory_low().load(Ordering::Relaxed) && clock.now().since(began) < MEMORY_WAIT_MAX
+        {
+            clock.sleep(MEMORY_WAIT_MAX / 100).await;
+        }
+        self.send_chunks(into_chunks(std::mem::take(writes))).await
     }
 
     fn divert(&self, state: &State, mut write: Write) -> Result<Write, TargetError> {
@@ -610,7 +627,7 @@ impl Target for Tables {
     ) -> BoxFuture<'_, Result<(), TargetError>> {
         Box::pin(async move {
             let mut writes = self.writes(changes).await?;
-            writes.extend(self.finish_pending().await?);
+            self.finish_pending(&mut writes).await?;
             let (loads, env) = (std::mem::take(&mut *self.loads.lock()), &self.adapter.env);
             let (mut chunks, files) = (into_chunks(writes), Arc::clone(env.files()));
             let loads = if loads.is_empty() {

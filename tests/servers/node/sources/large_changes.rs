@@ -59,11 +59,11 @@ fn the_pieces_of_a_transaction_see_each_other_and_appear_at_once() {
 fn a_transaction_larger_than_memory_stays_within_the_limit() {
     const LIMIT: Duration = Duration::from_secs(600);
     run_within(LIMIT, async {
-        let node = Node::start_with(|launch| patient(launch).args(&["--memory-limit", "192MB"]));
+        let node = Node::start_with(|launch| patient(launch).args(&["--memory-limit", "256MB"]));
         let (_server, upstream, sql) = following(&node, 0, "''").await;
         change(&upstream, "alter table t alter v set storage extended").await;
         let transaction = "insert into mark values (1);
-            insert into t select g, 0, repeat('x', 200000) from generate_series(1, 1000) g; update t set n = 1";
+            insert into t select g, 0, repeat('x', 280000) from generate_series(1, 1000) g; update t set n = 1";
         // The pages of a debug binary are resident, too.
         let before = node.server.peak_bytes().expect("a running node");
         change(&upstream, transaction).await;
@@ -71,8 +71,10 @@ fn a_transaction_larger_than_memory_stays_within_the_limit() {
             .await
             .expect("the commit");
         assert_eq!(column(&sql, "select sum(n) from t").await, "1000");
+        let errors = "clusterd_source_errors_total{source=\"clusterd.public.s\"}";
+        assert_eq!(node.server.metrics().expect("metrics")[errors], 0.0);
         let growth = node.server.peak_bytes().expect("a running node") - before;
-        assert!(growth < 192 << 20, "{growth} bytes");
+        assert!(growth < 256 << 20, "{growth} bytes");
     });
 }
 
