@@ -179,6 +179,7 @@ pub fn sink_table(
         replaces_rows: table.replaces_rows,
         sink: super::sink_id(outside.state, id),
         as_of: sink.as_of,
+        first_as_of: sink.options.first_as_of.unwrap_or(sink.as_of),
     })
 }
 

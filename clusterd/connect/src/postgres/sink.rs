@@ -48,6 +48,8 @@ pub struct SinkTable {
     pub sink: String,
     /// When the sink has got its relation and its columns.
     pub as_of: Timestamp,
+    /// When the sink was created or restored.
+    pub first_as_of: Timestamp,
     /// The table must be in none of them.
     pub publications: Vec<FollowedPublication>,
 }
@@ -195,9 +197,10 @@ impl Sink {
         let progress = ProgressTable::open(table, &mut connection).await?;
         let target = TargetTable::open(table, &mut connection).await?;
         let mut last = progress.lock_row(&mut connection).await?;
-        // A restored sink inherits the table, and so fences its original.
+        // A restored sink has a position from before its time. It inherits the table, and so fences its
+        // original.
         if let Some(row) = &mut last
-            && reported.is_some_and(|reported| reported <= table.as_of)
+            && reported.is_some_and(|reported| reported <= table.first_as_of)
             && has_same_number(&row.sink, &table.sink)
         {
             row.sink.clone_from(&table.sink);

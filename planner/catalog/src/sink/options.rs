@@ -22,6 +22,8 @@ pub struct SinkOptions {
     pub skipped_change: Option<String>,
     /// Set by apply, and never for a mirror.
     pub previous: Option<PreviousRelation>,
+    /// The time of a mirror's creation or restore, if its `as_of` has moved since. Set by apply.
+    pub first_as_of: Option<Timestamp>,
 }
 
 /// The relation that a sink had before its last SET FROM. The sink reads it until it has sent the
@@ -56,6 +58,7 @@ enum StoredOption {
     SkippedChange(String),
     Previous(PreviousRelation),
     EnforcedKey,
+    FirstAsOf(Timestamp),
 }
 
 impl SinkOptions {
@@ -81,6 +84,7 @@ impl From<SinkOptions> for StoredOptions {
             is_key_enforced,
             skipped_change,
             previous,
+            first_as_of,
         } = options;
         let list = [
             has_snapshot.then_some(StoredOption::Snapshot),
@@ -93,6 +97,7 @@ impl From<SinkOptions> for StoredOptions {
             skipped_change.map(StoredOption::SkippedChange),
             previous.map(StoredOption::Previous),
             is_key_enforced.then_some(StoredOption::EnforcedKey),
+            first_as_of.map(StoredOption::FirstAsOf),
         ];
         let list: Vec<StoredOption> = list.into_iter().flatten().collect();
         match list[..] {
@@ -123,6 +128,7 @@ impl From<StoredOptions> for SinkOptions {
                 StoredOption::SkippedChange(change) => options.skipped_change = Some(change),
                 StoredOption::Previous(previous) => options.previous = Some(previous),
                 StoredOption::EnforcedKey => options.is_key_enforced = true,
+                StoredOption::FirstAsOf(time) => options.first_as_of = Some(time),
             }
         }
         options

@@ -762,7 +762,7 @@ impl State {
             }
         };
         if let (Some(before), ItemKind::Sink(sink)) = (old.sink(), &mut item.kind) {
-            super::sinks::note_update(before, sink, ts);
+            super::sinks::note_update(before, sink, ts, self.catalog.level);
         }
         item.version = old.version + 1;
         self.change_owner(Subject::Item(item.id), old.owner, item.owner);

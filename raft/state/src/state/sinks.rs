@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use catalog::sink::PreviousRelation;
 use catalog::{Item, ItemKind, Sink};
-use repr::Timestamp;
+use repr::{Feature, Level, Timestamp};
 
 use super::State;
 use super::retention::UNSENT_US_MAX;
@@ -48,6 +48,7 @@ impl State {
                 && state.last_ts.saturating_sub(state.last_sent(sink)) < UNSENT_US_MAX;
             if sink.is_mirror() || !has_history {
                 (sink.as_of, sink.options.previous) = (state.last_ts, None);
+                sink.options.first_as_of = None;
             }
         });
     }
@@ -66,10 +67,13 @@ impl State {
 
 /// Sets the times of a sink that is updated at `ts`. A new relation may lack earlier history.
 /// An `as_of` of zero asks a mirror to begin anew with the same relation.
-pub(super) fn note_update(before: &Sink, sink: &mut Sink, ts: Timestamp) {
+pub(super) fn note_update(before: &Sink, sink: &mut Sink, ts: Timestamp, level: Level) {
     if sink.is_mirror() {
         if sink.as_of == 0 || (before.from, &before.sent) != (sink.from, &sink.sent) {
             sink.as_of = ts;
+            if level.has(Feature::SinkOptions) {
+                sink.options.first_as_of = before.options.first_as_of.or(Some(before.as_of));
+            }
         }
     } else if (before.from, before.sent.len()) != (sink.from, sink.sent.len()) {
         sink.as_of = ts;

@@ -245,11 +245,12 @@ fn the_options_of_sinks_keep_their_bytes() {
             arity: 16,
             as_of: 17,
         }),
+        first_as_of: Some(18),
     };
     assert_eq!(
         repr::codec::encode(0, &all),
         [
-            0, 2, 10, 0, 1, 11, 2, 12, 3, 13, 4, 14, 5, 6, 7, 1, b'c', 8, 15, 16, 17, 9
+            0, 2, 11, 0, 1, 11, 2, 12, 3, 13, 4, 14, 5, 6, 7, 1, b'c', 8, 15, 16, 17, 9, 10, 18
         ]
     );
     assert_eq!(

@@ -64,6 +64,19 @@ fn a_restored_sink_takes_its_table_over_when_it_is_resumed() {
         soon_stalled(&old, "belongs to another sink").await;
         all(&new, &["insert into t values (4)"]).await;
         soon(&target, IDS, "0 2 4").await;
+
+        // Another relation does not give the table back to the original.
+        let other = "create materialized view m as select * from t";
+        all(
+            &old,
+            &["alter sink s pause", other, "alter sink s set from m"],
+        )
+        .await;
+        soon(&old, &sink_status("status", "s"), "paused").await;
+        all(&old, &["alter sink s resume"]).await;
+        soon_stalled(&old, "belongs to another sink").await;
+        all(&new, &["insert into t values (5)"]).await;
+        soon(&target, IDS, "0 2 4 5").await;
     });
 }
 

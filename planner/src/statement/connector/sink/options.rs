@@ -98,6 +98,7 @@ pub(super) fn with_clause(options: &SinkOptions) -> String {
         skipped_change: _,
         previous: _,
         is_key_enforced: _,
+        first_as_of: _,
     } = options;
     let list = [
         (!has_snapshot).then(|| "SNAPSHOT = false".to_owned()),
