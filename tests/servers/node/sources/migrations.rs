@@ -297,6 +297,13 @@ fn new_columns_and_tables_are_taken_on_request() {
             ],
         )
         .await;
+        // A statement here sees the next name of the excluded table before the source does.
+        shop.there(&["alter table hidden rename to vault"]).await;
+        shop.here(&["alter table sales add unwanted int"]).await;
+        shop.there(&["create table fees (id int primary key); insert into fees values (1)"])
+            .await;
+        shop.soon(&shop.sql, "show tables on s", "fees refunds sales")
+            .await;
         soon_in_target(&shop).await;
     });
 }

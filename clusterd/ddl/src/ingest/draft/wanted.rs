@@ -195,9 +195,8 @@ impl<'a> Draft<'a> {
     /// `others` are the published tables that the source does not follow.
     pub fn note_skipped<'f>(&mut self, others: impl Iterator<Item = &'f FoundTable>) {
         let seen = others.filter(|table| {
-            self.settings
-                .seen
-                .contains(&(table.schema.clone(), table.name.clone()))
+            let name = (table.schema.clone(), table.name.clone());
+            self.skips(table.oid) || self.settings.seen.contains(&name)
         });
         self.settings.skipped = seen.map(|table| table.oid).collect();
     }
