@@ -76,7 +76,12 @@ pub(super) fn retyped_item(
     old: &Item,
     maker: &PlanOptions<'_>,
 ) -> Result<Item> {
-    let new = with_types(before, catalog, old, maker, |_, _| true).map_err(|error| {
+    let retyped = with_changed_types(before, catalog, old).and_then(|item| {
+        let mut catalog = catalog.clone();
+        catalog.items.put(Arc::new(item.clone()));
+        with_types(before, &catalog, &item, maker, |_, _| true)
+    });
+    let new = retyped.map_err(|error| {
         let message = format!(
             "\"{}\" does not fit the upstream's new types: {}",
             old.name, error.message
@@ -97,6 +102,49 @@ pub(super) fn retyped_item(
     }
 }
 
+/// A stored query is cast to the types of its view, which an older release may have chosen. So a column
+/// gets another type only if the query has another one for it in `catalog` than in `before`.
+fn with_changed_types(before: &Catalog, catalog: &Catalog, old: &Item) -> Result<Item> {
+    let (mut item, mut bare) = (old.clone(), old.clone());
+    let Some((columns, sql)) = view_parts(&mut item) else {
+        return Ok(item);
+    };
+    // Nothing is cast for a view without columns.
+    if let Some((columns, _)) = view_parts(&mut bare) {
+        columns.clear();
+    }
+    let bare = Arc::new(bare);
+    let sql = planner::statement::stable_query(before, old.id, sql)?;
+    let types_in = |catalog: &Catalog| {
+        let mut catalog = catalog.clone();
+        catalog.items.put(Arc::clone(&bare));
+        planner::statement::plan_stored_query(&catalog, old.id, &sql).map(|query| query.types())
+    };
+    let (was, is) = (types_in(before)?, types_in(catalog)?);
+    // A star of release 0.1.0 may have come to stand for more columns, whose places are unknown here.
+    if is.len() == columns.len() {
+        for (column, (was, is)) in columns.iter_mut().zip(was.into_iter().zip(is)) {
+            if was.ty != is.ty {
+                column.ty = is.ty;
+            }
+        }
+    }
+    Ok(item)
+}
+
+/// The columns and the query of a view or a materialized view.
+fn view_parts(item: &mut Item) -> Option<(&mut Vec<catalog::Column>, &mut String)> {
+    match &mut item.kind {
+        ItemKind::View(view) => Some((&mut view.columns, &mut view.query_sql)),
+        ItemKind::MaterializedView(view) => Some((&mut view.columns, &mut view.query_sql)),
+        ItemKind::Index(_)
+        | ItemKind::Table(_)
+        | ItemKind::Source(_)
+        | ItemKind::Sink(_)
+        | ItemKind::Sequence(_) => None,
+    }
+}
+
 /// `takes` says whether a column of the first type takes the second one, which its query has now.
 fn with_types(
     before: &Catalog,
@@ -106,16 +154,15 @@ fn with_types(
     takes: fn(&SqlType, &SqlType) -> bool,
 ) -> Result<Item> {
     let mut item = item.clone();
-    let (columns, sql) = match &mut item.kind {
-        ItemKind::View(view) => (&mut view.columns, &mut view.query_sql),
-        ItemKind::MaterializedView(view) => (&mut view.columns, &mut view.query_sql),
-        ItemKind::Index(_) => return plan_again(catalog, &item, maker),
-        ItemKind::Table(_) | ItemKind::Source(_) | ItemKind::Sink(_) | ItemKind::Sequence(_) => {
-            return Ok(item);
-        }
+    if matches!(item.kind, ItemKind::Index(_)) {
+        return plan_again(catalog, &item, maker);
+    }
+    let id = item.id;
+    let Some((columns, sql)) = view_parts(&mut item) else {
+        return Ok(item);
     };
-    *sql = planner::statement::stable_query(before, item.id, sql)?;
-    let query = planner::statement::plan_stored_query(catalog, item.id, sql)?;
+    *sql = planner::statement::stable_query(before, id, sql)?;
+    let query = planner::statement::plan_stored_query(catalog, id, sql)?;
     for (column, ty) in columns.iter_mut().zip(query.types()) {
         column.nullable = ty.nullable;
         if takes(&column.ty, &ty.ty) {

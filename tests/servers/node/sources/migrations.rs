@@ -420,6 +420,30 @@ fn readers_get_no_null_for_a_value_that_a_new_type_cannot_read() {
 }
 
 #[test]
+fn views_show_a_retyped_column_with_its_new_type() {
+    run(async {
+        let schema =
+            "create table t (id int primary key, n int, price int); insert into t values (1, 1, 1)";
+        let site = Application::start(Node::start(), schema, "").await;
+        site.here(&[
+            "create view plain as select id, n, price from t",
+            "create materialized view m as select * from plain",
+            "create index on m (n)",
+            "create materialized view top as select max(n) as n, min(price) as price from m",
+        ])
+        .await;
+        site.there(&[
+            "alter table t alter n type bigint, alter price type numeric",
+            "update t set n = 5000000000, price = 1.25",
+        ])
+        .await;
+        site.soon(&site.sql, "table top", "5000000000|1.25").await;
+        let lookup = "select price, pg_typeof(n) from m where n = 5000000000";
+        assert_eq!(column(&site.sql, lookup).await, "1.25|bigint");
+    });
+}
+
+#[test]
 fn views_follow_joined_columns_and_whole_rows_beside_other_ddl() {
     run(async {
         let schema = "create table t (id int primary key, n int, spare int); create table u (id int primary key, owner int);
