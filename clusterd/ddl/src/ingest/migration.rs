@@ -6,12 +6,14 @@
 //! for a table changes no stored type, and the third one leaves the table out.
 //!
 //! A key and its foreign keys change their type together, and a join fits only all of them. So a first
-//! step gives all tables their new types at once. Its obstacle is noted for the source.
+//! step gives all tables their new types at once. If that fails, each group of tables with common
+//! readers gets such a step, so that one group does not hold up the others.
 
 use super::draft::Draft;
 use super::origin::{column_names, initial_value, move_to_end};
 use crate::alter::upstream::{follow_column_name, is_wider_integer, migrate};
 use crate::function::{StatementStart, keep_callers, replan_index_expressions};
+use crate::replace::dependents;
 use crate::types::change_type;
 use catalog::item::keys_of;
 use catalog::rules::{Attribute, DeclaredAttribute, Rule};
@@ -30,7 +32,7 @@ use repr::{GlobalId, SqlError, SqlState, SqlType};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use state::command::CatalogOp;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The tables that cannot follow their upstream, each with the reason.
@@ -46,14 +48,27 @@ pub(super) struct Migration {
     pub copies: bool,
 }
 
-/// By table or type: its first error, and the number of its failed steps.
 #[derive(Default)]
-pub(super) struct Obstacles(BTreeMap<GlobalId, (SqlError, u8)>);
+pub(super) struct Obstacles {
+    /// By table or type: its first error, and the number of its failed steps.
+    errors: BTreeMap<GlobalId, (SqlError, u8)>,
+    /// The joint step of all tables has failed.
+    needs_groups: bool,
+    /// The tables of the groups whose joint step has failed.
+    apart: BTreeSet<GlobalId>,
+}
+
+/// A step whose failure is an obstacle.
+enum MigrationStep {
+    /// The step of one table or type.
+    Single(GlobalId),
+    Joint(Vec<GlobalId>),
+}
 
 impl Obstacles {
     /// The error of an object that has failed so often.
     pub fn after(&self, id: GlobalId, tries: u8) -> Option<&SqlError> {
-        let (error, failed) = self.0.get(&id)?;
+        let (error, failed) = self.errors.get(&id)?;
         (*failed >= tries).then_some(error)
     }
 }
@@ -77,10 +92,16 @@ pub(super) fn apply<T>(
             return Ok((filled, refusals));
         };
         attempt.cancel.check()?;
-        let Some(id) = failing else {
-            return Err(error);
-        };
-        obstacles.0.entry(id).or_insert((error, 0)).1 += 1;
+        match failing {
+            None => return Err(error),
+            Some(MigrationStep::Single(id)) => {
+                obstacles.errors.entry(id).or_insert((error, 0)).1 += 1;
+            }
+            Some(MigrationStep::Joint(_)) if !obstacles.needs_groups => {
+                obstacles.needs_groups = true;
+            }
+            Some(MigrationStep::Joint(tables)) => obstacles.apart.extend(tables),
+        }
         attempt.messages.forget_notices(notices);
         attempt.reset_transaction(attempt.txn.block());
         fix_read_point(attempt, point.clone());
@@ -92,23 +113,23 @@ pub(super) fn finish(attempt: &mut Attempt<'_>, draft: Draft<'_>, point: &ReadPo
     run_steps(attempt, draft, &Obstacles::default(), point, &mut None)
 }
 
-/// `current` is the table or the type whose step is running.
+/// `current` is the step that is running.
 fn run_steps(
     attempt: &mut Attempt<'_>,
     draft: Draft<'_>,
     obstacles: &Obstacles,
     point: &ReadPoint,
-    current: &mut Option<GlobalId>,
+    current: &mut Option<MigrationStep>,
 ) -> Result<()> {
     let plan = DdlPlan::Ingest(Box::new(draft.plan.clone()));
-    let (source, mut steps) = (draft.plan.source.id, draft.finish());
+    let mut steps = draft.finish();
     attempt.messages.planner_notices(&steps.notices);
     if steps.ops.is_empty() {
         return Ok(());
     }
     super::begin_upstream_ops(attempt);
     for ty in steps.relabeled {
-        *current = Some(ty.id);
+        *current = Some(MigrationStep::Single(ty.id));
         shown(attempt, point, |attempt| rename_labels(attempt, ty, point))?;
     }
     *current = None;
@@ -121,16 +142,32 @@ fn run_steps(
         return create(attempt);
     }
     shown(attempt, point, create)?;
-    if obstacles.after(source, 1).is_none() {
-        *current = Some(source);
-        let untried = steps
-            .migrations
-            .iter_mut()
-            .filter(|of| obstacles.after(of.table, 1).is_none());
-        retype_together(attempt, untried, point)?;
+    let mut retyped = vec![];
+    for migration in &mut steps.migrations {
+        let table = migration.table;
+        if obstacles.after(table, 1).is_none() && !obstacles.apart.contains(&table) {
+            *current = Some(MigrationStep::Joint(vec![table]));
+            if !migration.plan_types(attempt, point)?.retyped.is_empty() {
+                retyped.push(migration);
+            }
+        }
+    }
+    let groups = match obstacles.needs_groups {
+        true => with_common_readers(&catalog_of(attempt, point), retyped),
+        false => vec![retyped],
+    };
+    for group in groups.into_iter().filter(|group| group.len() > 1) {
+        let tables = group.iter().map(|migration| migration.table);
+        *current = Some(MigrationStep::Joint(tables.collect()));
+        let plans = group.into_iter().map(|migration| {
+            migration.copies = true;
+            migration.plan_types(attempt, point)
+        });
+        let plans = plans.collect::<Result<_>>()?;
+        alter(attempt, plans, point)?;
     }
     for mut migration in steps.migrations {
-        *current = Some(migration.table);
+        *current = Some(MigrationStep::Single(migration.table));
         if obstacles.after(migration.table, 1).is_some() {
             let table = point.state.catalog().item(migration.table);
             migration.keep_stored_types(
@@ -184,40 +221,26 @@ fn rename_labels(attempt: &mut Attempt<'_>, ty: UserType, point: &ReadPoint) -> 
     replan_index_expressions(attempt, &start, point)
 }
 
-fn retype_together<'m>(
-    attempt: &mut Attempt<'_>,
-    migrations: impl Iterator<Item = &'m mut Migration>,
-    point: &ReadPoint,
-) -> Result<()> {
-    let (catalog, mut plans) = (catalog_of(attempt, point), vec![]);
+/// The groups of tables that views connect, directly or through other tables.
+fn with_common_readers<'m>(
+    catalog: &Catalog,
+    migrations: Vec<&'m mut Migration>,
+) -> Vec<Vec<&'m mut Migration>> {
+    let mut groups: Vec<(BTreeSet<GlobalId>, Vec<&mut Migration>)> = vec![];
     for migration in migrations {
-        let table = catalog
-            .item(migration.table)
-            .ok_or_else(SqlError::conflict)?;
-        let old = table.columns().unwrap_or_default().iter();
-        let columns = Vec::from_iter(old.zip(migration.columns()).map(|(old, new)| {
-            new.or_else(|| {
-                Some(MigratedColumn {
-                    name: old.name.clone(),
-                    ty: old.ty.clone(),
-                    initial: None,
-                })
-            })
-        }));
-        let key = keys_of(table).first().map_or(&[][..], |key| &key.columns);
-        let plan = attempt
-            .context
-            .with_view(&catalog, |view| plan_migration(view, table, &columns, key))?;
-        if !plan.retyped.is_empty() {
-            migration.copies = true;
-            plans.push(plan);
+        let mut readers = dependents(catalog, migration.table);
+        readers.insert(migration.table);
+        let is_connected = |(others, _): &mut (BTreeSet<_>, _)| !others.is_disjoint(&readers);
+        let connected: Vec<_> = groups.extract_if(.., is_connected).collect();
+        let mut members = vec![];
+        for (others, more) in connected {
+            readers.extend(others);
+            members.extend(more);
         }
+        members.push(migration);
+        groups.push((readers, members));
     }
-    if plans.len() > 1 {
-        alter(attempt, plans, point)
-    } else {
-        Ok(())
-    }
+    groups.into_iter().map(|(_, members)| members).collect()
 }
 
 /// There is one plan at least.
@@ -269,6 +292,26 @@ impl Migration {
                 self.types.push(new);
             }
         }
+    }
+
+    /// The plan that changes only the types of the columns that stay.
+    fn plan_types(&self, attempt: &Attempt<'_>, point: &ReadPoint) -> Result<AlterPlan> {
+        let catalog = catalog_of(attempt, point);
+        let table = catalog.item(self.table).ok_or_else(SqlError::conflict)?;
+        let old = table.columns().unwrap_or_default().iter();
+        let columns = Vec::from_iter(old.zip(self.columns()).map(|(old, new)| {
+            new.or_else(|| {
+                Some(MigratedColumn {
+                    name: old.name.clone(),
+                    ty: old.ty.clone(),
+                    initial: None,
+                })
+            })
+        }));
+        let key = keys_of(table).first().map_or(&[][..], |key| &key.columns);
+        attempt
+            .context
+            .with_view(&catalog, |view| plan_migration(view, table, &columns, key))
     }
 
     fn columns(&self) -> Vec<Option<MigratedColumn>> {

@@ -444,6 +444,28 @@ fn views_show_a_retyped_column_with_its_new_type() {
 }
 
 #[test]
+fn a_blocked_table_does_not_hold_up_a_join_of_others() {
+    run(async {
+        let schema = "create table t (id int primary key); create table u (id int primary key, owner int);
+            create table blocked (id int primary key, n int); insert into t values (1); insert into u values (7, 1)";
+        let site = Application::start(Node::start(), schema, "").await;
+        site.here(&[
+            "create materialized view joined as select u.id, owner from u join t on t.id = owner",
+            "create materialized view total as select sum(n) from blocked",
+        ])
+        .await;
+        site.there(&[
+            "alter table blocked alter n type text; alter table t alter id type uuid using md5(id::text)::uuid;
+             alter table u alter owner type uuid using md5(owner::text)::uuid",
+            "insert into blocked values (1); update u set id = 8",
+        ])
+        .await;
+        let expected = column(&site.upstream, "table u").await;
+        site.soon(&site.sql, "table joined", &expected).await;
+    });
+}
+
+#[test]
 fn views_follow_joined_columns_and_whole_rows_beside_other_ddl() {
     run(async {
         let schema = "create table t (id int primary key, n int, spare int); create table u (id int primary key, owner int);
