@@ -14,9 +14,7 @@ pub fn configure(limit_bytes: Option<u64>) {
     if limit_bytes.is_none_or(|limit| limit >= LIMIT_BYTES_MIN) {
         return;
     }
-    // SAFETY: the call takes no pointers, and changes only how the kernel backs memory.
-    if unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 1usize, 0usize, 0usize, 0usize) } != 0 {
-        let error = std::io::Error::last_os_error();
+    if let Err(error) = host::os::disable_huge_pages() {
         tracing::debug!(%error, "cannot turn huge pages off");
     }
 }

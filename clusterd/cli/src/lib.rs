@@ -100,7 +100,6 @@ fn start(args: StartArgs) -> Result<()> {
         .init();
     host::log_caught_panics_once(plan::is_guarded);
     plan::outdated::hide_expected_panics();
-    #[cfg(target_os = "linux")]
     huge_pages::configure(config.memory_limit_bytes());
     let runtime = new_runtime()?;
     // Kept for the second runtime, so that no signal in between is lost.

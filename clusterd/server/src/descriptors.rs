@@ -5,7 +5,6 @@
 //! descriptors.
 
 use anyhow::{Context, Result, ensure};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use session::registry::SESSIONS_MAX;
 
 /// Enough for all sessions and everything else. A higher limit is not changed.
@@ -45,7 +44,8 @@ impl DescriptorBudget {
     /// # Errors
     /// If the limit is too low for a node.
     pub fn take(memory_limit_bytes: Option<u64>) -> Result<DescriptorBudget> {
-        let limit = raise().context("reading the limit of open files")?;
+        let limit =
+            host::os::raise_open_files_limit(WANTED).context("reading the limit of open files")?;
         ensure!(
             limit >= LEAST,
             "this process may open only {limit} files, and a node needs {LEAST} at least: raise the limit (ulimit -n)"
@@ -84,23 +84,6 @@ impl DescriptorBudget {
             open_parts: OPEN_PARTS_MAX.min(reserve / 3 + unused - spare),
         }
     }
-}
-
-/// Raises the limit, and returns the one in effect.
-fn raise() -> rustix::io::Result<u64> {
-    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    // `None` means no limit.
-    let (now, most) = (current.unwrap_or(u64::MAX), maximum.unwrap_or(u64::MAX));
-    let wanted = WANTED.min(most);
-    if now >= wanted {
-        return Ok(now);
-    }
-    let raised = Rlimit {
-        current: Some(wanted),
-        maximum,
-    };
-    setrlimit(Resource::Nofile, raised)?;
-    Ok(wanted)
 }
 
 #[cfg(test)]

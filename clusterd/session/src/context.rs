@@ -18,8 +18,8 @@ use repr::{
 };
 use state::State;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use system_catalog::functions::CatalogFunctions;
 
 pub struct Context {
@@ -226,7 +226,7 @@ impl Context {
             session_user: self.session_role(),
             cluster: self.settings.known("cluster"),
             backend_pid: self.pid,
-            version: VERSION_TEXT,
+            version: &VERSION_TEXT,
             eval: &eval,
             settings: &self.settings,
         };
@@ -425,13 +425,10 @@ impl CatalogFns for TrackedCatalogFunctions {
 }
 
 /// The result of `version()`.
-pub const VERSION_TEXT: &str = concat!(
-    "PostgreSQL 15.0 on ",
-    "x86_64-unknown-linux-gnu",
-    " (clusterd ",
-    env!("CARGO_PKG_VERSION"),
-    ")"
-);
+static VERSION_TEXT: LazyLock<String> = LazyLock::new(|| {
+    let (target, release) = (host::os::target_triple(), env!("CARGO_PKG_VERSION"));
+    format!("PostgreSQL 15.0 on {target} (clusterd {release})")
+});
 
 #[cfg(test)]
 mod tests {

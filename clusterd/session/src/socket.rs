@@ -61,13 +61,9 @@ impl ClientSocket {
 
     /// Whether the end of the stream follows the unread bytes.
     fn is_closed(self) -> bool {
-        #[cfg(target_os = "linux")]
-        const CLOSED: libc::c_short = libc::POLLRDHUP;
-        #[cfg(not(target_os = "linux"))]
-        const CLOSED: libc::c_short = libc::POLLHUP;
         let mut asked = libc::pollfd {
             fd: self.descriptor,
-            events: CLOSED,
+            events: host::os::POLL_PEER_CLOSED,
             revents: 0,
         };
         // SAFETY: the pointer is to one valid `pollfd`.

@@ -1,7 +1,7 @@
 //! Gauges of the process's resources, updated when metrics are requested.
 
-use host::Disk;
 use host::metrics::{gauge, gauge_vec};
+use host::{Disk, Memory};
 use std::io;
 use std::path::Path;
 
@@ -24,7 +24,7 @@ pub fn report(disk: &dyn Disk, data_dir: &Path) {
     set(
         "clusterd_resident_memory_bytes",
         "Resident memory of this process.",
-        resident_bytes(),
+        Memory::of_this_machine().resident_bytes(),
     );
     set(
         "clusterd_disk_free_bytes",
@@ -36,12 +36,6 @@ pub fn report(disk: &dyn Disk, data_dir: &Path) {
         "Size of the environment's snapshots on this node's disk.",
         files_bytes(disk, &data_dir.join("snapshots/env")).ok(),
     );
-}
-
-fn resident_bytes() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find(|line| line.starts_with("VmRSS:"))?;
-    Some(line.split_whitespace().nth(1)?.parse::<u64>().ok()? * 1024)
 }
 
 fn files_bytes(disk: &dyn Disk, dir: &Path) -> io::Result<u64> {

@@ -59,7 +59,7 @@ pub trait Clock: Send + Sync + 'static {
     fn now(&self) -> Instant;
 
     /// Microseconds since some moment before this process started, including time during which the
-    /// machine was suspended (CLOCK_BOOTTIME). It cannot be set and never goes back.
+    /// machine was suspended. It cannot be set and never goes back.
     fn boot_us(&self) -> u64 {
         self.now().as_nanos() / 1_000
     }
@@ -129,7 +129,11 @@ impl Clock for RealClock {
     }
 
     fn boot_us(&self) -> u64 {
-        let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+        let time = rustix::time::clock_gettime(cfg_select! {
+            // Unlike on Linux, this clock advances during suspend.
+            target_os = "macos" => rustix::time::ClockId::Monotonic,
+            _ => rustix::time::ClockId::Boottime,
+        });
         // Neither part is ever negative.
         time.tv_sec.unsigned_abs() * 1_000_000 + time.tv_nsec.unsigned_abs() / 1_000
     }

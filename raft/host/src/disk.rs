@@ -303,6 +303,7 @@ struct RealFile {
 
 /// Whether the file system writes to a new location each time, regardless of preallocation: btrfs,
 /// ZFS, bcachefs. False if it cannot be determined.
+#[cfg(target_os = "linux")]
 fn copies_on_write(file: &File) -> bool {
     const MAGICS: [u32; 3] = [0x9123_683e, 0x2fc1_2fc1, 0xca45_1a4e];
     let found = rustix::fs::fstatfs(file);
@@ -350,18 +351,18 @@ impl DiskFile for RealFile {
     }
 
     fn preallocate(&self, len: u64) -> io::Result<bool> {
+        #[cfg(target_os = "linux")]
         match rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::empty(), 0, len) {
-            Ok(()) => Ok(!copies_on_write(&self.file)),
-            // On file systems without fallocate (some overlays and network mounts), only the length
-            // is set.
-            Err(rustix::io::Errno::OPNOTSUPP) => {
-                if self.len()? < len {
-                    self.file.set_len(len)?;
-                }
-                Ok(false)
-            }
-            Err(error) => Err(error.into()),
+            Ok(()) => return Ok(!copies_on_write(&self.file)),
+            Err(rustix::io::Errno::OPNOTSUPP) => {}
+            Err(error) => return Err(error.into()),
         }
+        // Some overlays and network mounts lack fallocate, and APFS copies on write. Only the length is
+        // set there.
+        if self.len()? < len {
+            self.file.set_len(len)?;
+        }
+        Ok(false)
     }
 
     fn sync_data(&self) -> io::Result<()> {

@@ -5,6 +5,9 @@
 //! seed. The `clippy.toml` of `raft`, `mesh` and `storage` bans the direct calls. Crates without
 //! such a ban, such as `cli`, may use files and start threads themselves.
 //!
+//! Code that differs between Linux and macOS is here, too: in [`os`], and beside the real clock, disk
+//! and memory.
+//!
 //! What this is not: it has no policy. It knows nothing of logs, nodes or SQL; a retry, a time-out
 //! or a format belongs to the caller.
 //!
@@ -25,6 +28,7 @@ mod disk;
 pub mod inline_polling;
 mod memory;
 pub mod metrics;
+pub mod os;
 mod panics;
 pub mod print;
 mod processor;

@@ -499,7 +499,7 @@ fn keep_alive(stream: TcpStream) -> io::Result<TcpStream> {
         .with_interval(PEER_TIMEOUT / 6)
         .with_retries(4);
     socket.set_tcp_keepalive(&probes)?;
-    socket.set_tcp_user_timeout(Some(PEER_TIMEOUT))?;
+    host::os::set_tcp_user_timeout(&socket, Some(PEER_TIMEOUT))?;
     stream.set_nodelay(true)?;
     Ok(stream)
 }

@@ -82,5 +82,5 @@ fn apply(socket: &SockRef<'_>, wanted: &TcpSettings) -> io::Result<()> {
         .with_retries(u32::try_from(count).unwrap_or(u32::MAX));
     socket.set_tcp_keepalive(&keepalive)?;
     let timeout = Duration::from_millis(user_timeout_ms);
-    socket.set_tcp_user_timeout((!timeout.is_zero()).then_some(timeout))
+    host::os::set_tcp_user_timeout(socket, (!timeout.is_zero()).then_some(timeout))
 }

@@ -2,7 +2,6 @@
 //! same operators, so a version number would not do.
 
 use host::Host;
-use std::fs::File;
 use std::io::{self, BufRead, BufReader};
 use std::sync::OnceLock;
 use tokio::sync::oneshot;
@@ -30,8 +29,7 @@ pub fn get_blocking() -> io::Result<u64> {
 }
 
 fn hash_executable() -> io::Result<u64> {
-    // This is the running file even after an upgrade has replaced it.
-    let file = File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?))?;
+    let file = host::os::open_executable()?;
     let (mut file, mut hash) = (BufReader::with_capacity(1 << 18, file), Xxh3::new());
     while !file.fill_buf()?.is_empty() {
         hash.update(file.buffer());
