@@ -39,6 +39,7 @@ mod release;
 mod source;
 mod upgrade;
 mod workloads;
+#[cfg(target_os = "linux")]
 mod writeback;
 
 use std::process::ExitCode;
@@ -71,6 +72,7 @@ enum Command {
     Flip(flip::Options),
     /// Failed syncs, then losses of power; nothing that was acknowledged or read may have been in
     /// memory only.
+    #[cfg(target_os = "linux")]
     Writeback(writeback::Options),
     /// Statements that wait for another node end when they are cancelled, when their time is over,
     /// or when nobody answers.
@@ -134,6 +136,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Plant(options) => history::commands::plant(&options),
         Command::Kill9(options) => kill9::run(&options).await,
         Command::Flip(options) => flip::run(&options).await,
+        #[cfg(target_os = "linux")]
         Command::Writeback(options) => writeback::run(&options).await,
         Command::Cancel(options) => cancel::run(&options).await,
         Command::Failover(options) => failover::run(&options).await,

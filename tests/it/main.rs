@@ -6,6 +6,14 @@
     clippy::disallowed_methods,
     reason = "tests have deadlines of their own"
 )]
+#![cfg_attr(
+    not(target_os = "linux"),
+    allow(
+        dead_code,
+        unused_imports,
+        reason = "the tests that need Linux are left out, but not their support"
+    )
+)]
 
 /// The program under test.
 const BINARY: &str = env!("CARGO_BIN_EXE_clusterd");

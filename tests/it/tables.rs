@@ -1,6 +1,7 @@
 //! Tables on disk.
 
 mod cache;
+#[cfg(target_os = "linux")]
 mod disk;
 mod durability;
 mod lost_parts;

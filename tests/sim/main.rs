@@ -19,6 +19,7 @@
     reason = "tests have deadlines of their own"
 )]
 
+#[cfg(target_os = "linux")]
 mod chance;
 mod client;
 mod history;
@@ -249,6 +250,7 @@ fn every_script_is_run() {
 
 #[test]
 #[ignore = "slow"]
+#[cfg(target_os = "linux")]
 fn same_seed_same_run() {
     let seed = variable("SIM_SEED").unwrap_or(11);
     let trace = |seed| run("chaos", seed, None).expect("it runs").1;

@@ -95,10 +95,7 @@ fn started(workers: usize, memory_bytes_max: Option<u64>) -> Engine {
 }
 
 fn resident_bytes() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find(|l| l.starts_with("VmRSS:")).unwrap();
-    let kib: u64 = line.split_whitespace().nth(1).unwrap().parse().unwrap();
-    kib * 1024
+    host::Memory::of_this_machine().resident_bytes().unwrap()
 }
 
 #[test]

@@ -16,6 +16,7 @@ mod connect;
 mod etcd;
 mod expiry;
 mod goals;
+#[cfg(target_os = "linux")]
 mod instructions;
 mod live;
 mod measure;
@@ -95,6 +96,7 @@ enum Command {
     /// Other spellings of those views: they must have the same rows, and do about as much work.
     Spellings(spellings::Options),
     /// Instructions that the server executes for views, reads and writes, beside another release.
+    #[cfg(target_os = "linux")]
     Instructions(instructions::Options),
     /// Events per processor second of the Nexmark queries, beside Feldera's engine.
     Nexmark(nexmark::Options),
@@ -143,6 +145,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Live(options) => live::run(&options).await,
         Command::Views(options) => views::run(&options).await,
         Command::Spellings(options) => spellings::run(&options).await,
+        #[cfg(target_os = "linux")]
         Command::Instructions(options) => instructions::run(&options).await,
         Command::Scale(options) => scale::run(&options).await,
         Command::State(options) => state::run(&options).await,

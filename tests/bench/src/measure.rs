@@ -160,6 +160,7 @@ impl Load<'_> {
 }
 
 /// Removes the files below a path from the page cache.
+#[cfg(target_os = "linux")]
 pub fn evict(path: &Path) -> Result<()> {
     if path.is_dir() {
         return std::fs::read_dir(path)?.try_for_each(|entry| evict(&entry?.path()));
@@ -169,6 +170,11 @@ pub fn evict(path: &Path) -> Result<()> {
         rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?;
     }
     Ok(())
+}
+
+#[cfg(not(target_os = "linux"))]
+pub fn evict(_path: &Path) -> Result<()> {
+    anyhow::bail!("this benchmark needs Linux, to empty the page cache")
 }
 
 /// Runs a statement that must succeed.

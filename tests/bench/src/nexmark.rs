@@ -27,7 +27,9 @@ use events::{Commit, EVENTS_MAX, EVENTS_PER_SECOND};
 use feldera::Feldera;
 use queries::Query;
 use server::Outcome;
-pub use server::{SCHEMA, Writer, load};
+pub use server::load;
+#[cfg(target_os = "linux")]
+pub use server::{SCHEMA, Writer};
 use state::{StateMemory, StateSize};
 
 /// Between two live commits.

@@ -12,6 +12,7 @@ const IDLE_PERIOD: Duration = Duration::from_millis(20);
 const IDLE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// How long all threads have run, also those that have ended.
+#[cfg(target_os = "linux")]
 pub fn process_time(pid: u32) -> Result<Duration> {
     let (pid, mut clock) = (pid.try_into()?, 0);
     let mut time = libc::timespec::default();
@@ -22,6 +23,11 @@ pub fn process_time(pid: u32) -> Result<Duration> {
     };
     ensure!(is_read, "cannot read the processor time of process {pid}");
     Ok(Duration::new(time.tv_sec as u64, time.tv_nsec as u32))
+}
+
+#[cfg(not(target_os = "linux"))]
+pub fn process_time(_pid: u32) -> Result<Duration> {
+    anyhow::bail!("this benchmark needs Linux, to read the processor time of another process")
 }
 
 /// How long the compute threads have run, together.
@@ -80,7 +86,7 @@ pub fn pin(pid: u32, cores: Range<usize>) -> Result<()> {
     Ok(())
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
 

@@ -23,6 +23,7 @@ pub mod mariadb;
 pub mod mesh;
 pub mod postgres;
 pub mod privileges;
+mod process;
 pub mod registry;
 pub mod replicas;
 pub mod s3;

@@ -178,8 +178,7 @@ impl MariaDb {
         if !self.is_mysql() {
             command.arg("--innodb-log-file-size=16M");
         }
-        let process = std::fs::metadata("/proc/self").expect("this process");
-        if std::os::unix::fs::MetadataExt::uid(&process) == 0 {
+        if crate::process::is_root() {
             command.arg("--user=root");
         }
         command

@@ -160,7 +160,7 @@ impl Mesh {
         link: Option<Link>,
         namespaces: Option<Namespaces>,
     ) -> Result<Mesh, MeshError> {
-        let syncs = link.map(|_| Syncs::new());
+        let syncs = (link.is_some() && cfg!(target_os = "linux")).then(Syncs::new);
         let relay = link.or(Link::from_environment()?).map(Relay::start);
         let addrs = recipes.iter().map(|launch| launch.mesh_address());
         let join: Vec<String> = addrs.map(|addr| addr.to_string()).collect();
@@ -526,7 +526,9 @@ impl Mesh {
     /// # Panics
     /// If the mesh was formed without a link.
     pub fn syncs(&self) -> &Syncs {
-        self.syncs.as_ref().expect("a mesh from `form_over`")
+        self.syncs
+            .as_ref()
+            .expect("a mesh from `form_over`, on Linux")
     }
 
     /// The network namespaces of the nodes, if they have any.

@@ -9,6 +9,7 @@ use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
 use tokio_postgres::{Client, NoTls};
 
+use crate::process::is_root;
 use crate::server::free_addr;
 
 const INSTALL: &str = "These tests need PostgreSQL 15: install it (Debian: apt-get install postgresql-15), or name the folder of its programs in PG_BIN.";
@@ -253,11 +254,6 @@ impl Drop for CompanionProcess {
 fn binaries() -> PathBuf {
     let folder = std::env::var_os("PG_BIN");
     folder.map_or_else(|| "/usr/lib/postgresql/15/bin".into(), PathBuf::from)
-}
-
-fn is_root() -> bool {
-    std::os::unix::fs::MetadataExt::uid(&std::fs::metadata("/proc/self").expect("this process"))
-        == 0
 }
 
 /// User and group of a name.

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
+use crate::process;
 use crate::sql::Target;
 
 /// How long a server may take from spawn to ready before a test gives up on it.
@@ -299,10 +300,9 @@ impl Server {
     /// whether they do. Its connections stay, nothing moves.
     pub fn pause(&self) -> bool {
         self.signal(libc::SIGSTOP);
-        let tasks = format!("/proc/{}/task", self.pid());
         let deadline = Instant::now() + STOPPED_WITHIN;
         // A thread on another core runs on for a moment, long enough to answer.
-        while !all_stopped(Path::new(&tasks)) {
+        while !process::is_stopped(self.pid()) {
             if Instant::now() > deadline {
                 return false;
             }
@@ -322,27 +322,7 @@ impl Server {
     /// # Errors
     /// If the system refuses.
     pub fn limit_files(&self, bytes: u64) -> std::io::Result<()> {
-        let none = libc::rlimit {
-            rlim_cur: 0,
-            rlim_max: 0,
-        };
-        let limit = libc::rlimit {
-            rlim_cur: bytes,
-            rlim_max: bytes,
-        };
-        // The signal would write a core file first, which takes long.
-        for (resource, limit) in [(libc::RLIMIT_CORE, none), (libc::RLIMIT_FSIZE, limit)] {
-            // SAFETY: prlimit(2) reads `limit`, which lives until it returns, and writes nothing
-            // through a null pointer; the pid is that of our own child.
-            let set = unsafe {
-                let pid = self.pid() as libc::pid_t;
-                libc::prlimit(pid, resource, &limit, std::ptr::null_mut())
-            };
-            if set != 0 {
-                return Err(std::io::Error::last_os_error());
-            }
-        }
-        Ok(())
+        process::limit_files(self.pid(), bytes)
     }
 
     /// Starts the same recipe again; the old process must have ended or is killed now.
@@ -454,18 +434,12 @@ impl Server {
 
     /// Resident memory of the process in bytes.
     pub fn resident_bytes(&self) -> Option<u64> {
-        self.status_bytes("VmRSS:")
+        process::resident_bytes(self.pid())
     }
 
-    /// The most resident memory that the process has had, in bytes.
+    /// The most resident memory that the process has had, in bytes. Only Linux records it.
     pub fn peak_bytes(&self) -> Option<u64> {
-        self.status_bytes("VmHWM:")
-    }
-
-    fn status_bytes(&self, name: &str) -> Option<u64> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).ok()?;
-        let line = status.lines().find(|l| l.starts_with(name))?;
-        Some(line.split_whitespace().nth(1)?.parse::<u64>().ok()? * 1024)
+        process::peak_bytes(self.pid())
     }
 
     /// The output of a process that has ended: waits until both pipes are at their end.
@@ -516,19 +490,6 @@ fn collect(pipe: Option<impl Read + Send + 'static>, output: &Arc<Output>) {
         output.text.lock().expect("output lock").1 += 1;
         output.changed.notify_all();
     });
-}
-
-/// Whether no thread below this directory of /proc can run.
-fn all_stopped(tasks: &Path) -> bool {
-    let Ok(tasks) = std::fs::read_dir(tasks) else {
-        return true;
-    };
-    let mut stats = tasks.filter_map(|task| {
-        let stat = std::fs::read_to_string(task.ok()?.path().join("stat")).ok()?;
-        // The name before it is in parentheses and may hold anything.
-        stat.rsplit_once(") ").map(|(_, rest)| rest.to_owned())
-    });
-    stats.all(|stat| stat.starts_with(['T', 't', 'Z', 'X']))
 }
 
 /// An address of 127.0.0.1 nobody listens on.

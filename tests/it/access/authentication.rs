@@ -61,6 +61,7 @@ fn metrics(at: SocketAddr, authorization: &str) -> u16 {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn the_lowest_matching_rule_decides_on_every_node() {
     run(async {
         let (mesh, _dir) = form(3).await;
@@ -327,6 +328,7 @@ fn the_unix_socket_knows_the_account_and_lets_the_owner_in() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn a_public_address_needs_passwords_and_tls_unless_it_is_called_insecure() {
     run(async {
         let dir = tempfile::tempdir().expect("a directory");

@@ -25,6 +25,7 @@ async fn enter_from(source: [u8; 4], at: SocketAddr, password: &str) -> Result<(
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn wrong_passwords_slow_down_their_own_address() {
     const BAD: [u8; 4] = [127, 0, 0, 2];
     const GOOD: [u8; 4] = [127, 0, 0, 3];

@@ -183,6 +183,7 @@ fn statements_are_cancelled_over_tls_and_when_the_client_leaves() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn large_data_passes_in_both_directions() {
     run(async {
         let node = Node::start();

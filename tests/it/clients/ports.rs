@@ -154,6 +154,7 @@ pub fn keepalive_in(server: SocketAddr, client: SocketAddr) -> Option<Duration> 
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn vanished_clients_are_asked_for_a_sign_of_life() {
     run(async {
         let node = Node::start();

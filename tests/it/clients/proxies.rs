@@ -40,6 +40,7 @@ async fn enter(stream: TcpStream, at: SocketAddr, password: &str) -> Result<Clie
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn clients_have_their_own_addresses_behind_a_load_balancer() {
     run(async {
         let flags = ["--proxy-protocol-from", "127.0.0.9/32", "--insecure"];
@@ -92,6 +93,7 @@ fn clients_have_their_own_addresses_behind_a_load_balancer() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn the_http_port_takes_the_same_header() {
     run(async {
         let flags = ["--proxy-protocol-from", "127.0.0.9/32", "--insecure"];

@@ -194,6 +194,7 @@ fn pods(dir: &Path) -> Option<Vec<Launch>> {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn one_name_may_stand_for_all_founders_and_for_all_nodes_later() {
     run(async {
         let dir = tempfile::tempdir().expect("a directory");
@@ -218,6 +219,7 @@ fn one_name_may_stand_for_all_founders_and_for_all_nodes_later() {
 /// would find nobody.
 #[test]
 #[ignore = "slow"]
+#[cfg(target_os = "linux")]
 fn nodes_that_all_move_behind_one_name_find_each_other_there() {
     run(async {
         let dir = tempfile::tempdir().expect("a directory");

@@ -33,6 +33,7 @@ fn has_series(node: &Node, cluster: &str) -> bool {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn dropped_cluster_takes_everything_along_and_stays_away() {
     run(async {
         let mut node = Node::start();
@@ -128,6 +129,7 @@ fn dropped_cluster_takes_everything_along_and_stays_away() {
 
 /// The process may die between the drop and the end of what it dropped.
 #[test]
+#[cfg(target_os = "linux")]
 fn what_a_crash_left_of_a_dropped_cluster_goes_at_the_next_start() {
     run(async {
         let mut node = Node::start();

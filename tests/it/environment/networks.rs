@@ -154,6 +154,7 @@ fn updates_of_one_row_share_commits_at_20_ms() {
 
 #[test]
 #[ignore = "slow"]
+#[cfg(target_os = "linux")]
 fn a_leader_whose_disk_hangs_hands_over_and_is_not_ready() {
     run(async {
         let (mesh, _dir) = form(Link::default(), patient).await;

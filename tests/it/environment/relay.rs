@@ -37,6 +37,7 @@ fn the_relay_delays_and_counts_the_packets_of_nodes_that_join_and_restart() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn a_write_waits_until_the_syncs_are_released() {
     run(async {
         let dir = tempfile::tempdir().expect("a temporary directory");

@@ -270,6 +270,7 @@ fn indexes_of_a_table_that_outgrows_memory_are_read_from_disk() {
 
 #[test]
 #[ignore = "slow"]
+#[cfg(target_os = "linux")]
 fn wide_rows_are_sorted_and_cascaded_within_the_memory_limit() {
     run(async {
         let node = Node::start_with(|launch| launch.args(&["--memory-limit", "256MB"]));

@@ -174,6 +174,7 @@ fn a_repository_gets_only_what_it_lacks_and_keeps_the_last_backups() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn a_full_disk_or_a_silent_s3_is_an_error() {
     run(async {
         let node = Node::start_with(small_parts);

@@ -4,7 +4,6 @@ use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Duration;
@@ -102,7 +101,8 @@ impl Drop for Back {
 
 /// Whether a process with this id exists.
 fn lives(pid: &i32) -> bool {
-    Path::new("/proc").join(pid.to_string()).exists()
+    // SAFETY: kill(2) takes plain integers, and sends nothing for the signal 0.
+    unsafe { libc::kill(*pid, 0) == 0 }
 }
 
 /// The word behind another one.

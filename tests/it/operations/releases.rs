@@ -167,6 +167,7 @@ fn the_data_of_a_single_node_open_whole() {
 
 #[test]
 #[ignore = "slow"]
+#[cfg(target_os = "linux")]
 fn the_data_of_three_nodes_open_whole() {
     let _addresses = take_addresses();
     for release in RELEASES {

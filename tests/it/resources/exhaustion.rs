@@ -20,7 +20,12 @@ pub fn small_node() -> Node {
 /// The process has never had much more memory than its limit. The allocator gives freed memory back
 /// with a delay.
 pub fn check_peak(node: &Node, what: &str) {
-    let peak = node.server.peak_bytes().expect("a running node");
+    // Only Linux records the peak.
+    let peak = node
+        .server
+        .peak_bytes()
+        .or_else(|| node.server.resident_bytes());
+    let peak = peak.expect("a running node");
     assert!(peak < LIMIT_BYTES * 3 / 2, "{peak} bytes after {what:.300}");
 }
 

@@ -49,6 +49,7 @@ fn an_answer_of_many_chunks_arrives_whole() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn the_json_of_an_answer_is_not_held_in_memory() {
     let node = small_node();
     let query = |rows| {

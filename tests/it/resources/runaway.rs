@@ -152,6 +152,7 @@ fn a_maintained_cross_join_fails_at_the_memory_limit_and_others_go_on() {
 /// Tails count, too, and here none is sealed before the limit. Views that are complete stay.
 #[test]
 #[ignore = "slow"]
+#[cfg(target_os = "linux")]
 fn tables_at_the_memory_limit_refuse_rows_until_some_are_deleted() {
     const LIMIT_MB: u64 = 400;
     const STATEMENTS: u64 = 2 * LIMIT_MB / 2;
@@ -197,6 +198,7 @@ fn tables_at_the_memory_limit_refuse_rows_until_some_are_deleted() {
 /// ever, and not again by the next process.
 #[test]
 #[ignore = "slow"]
+#[cfg(target_os = "linux")]
 fn a_view_that_never_fits_ends_no_node_and_stays_off() {
     const LIMIT_MB: u64 = 400;
     run(async {
@@ -381,6 +383,7 @@ fn costly_rows_stall_no_other_view_and_end_with_their_statement() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn padding_is_refused_before_it_is_allocated() {
     run(async {
         let node = Node::start_with(|launch| launch.args(&["--memory-limit", "512MB"]));

@@ -146,6 +146,7 @@ fn explain_analyze_shows_what_has_spilled() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn a_spill_leaves_room_for_the_log() {
     let Some(node) = node_on_small_disk() else {
         return;

@@ -80,6 +80,7 @@ async fn until_made_ahead(data_dir: &Path) {
 /// would have been.
 #[test]
 #[ignore = "slow"]
+#[cfg(target_os = "linux")]
 fn a_write_that_was_cut_short_is_cut_off() {
     let mut node = Node::start();
     let row = |k: usize, megabytes: usize| {

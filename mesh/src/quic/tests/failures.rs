@@ -49,10 +49,14 @@ impl Drop for Process {
 }
 
 /// A loopback address that no other test uses: otherwise another one could get the port while a
-/// killed process is away.
+/// killed process is away. Only Linux has more than one.
 fn own_address() -> SocketAddr {
     static NEXT: AtomicU8 = AtomicU8::new(2);
-    SocketAddr::from(([127, 0, 0, NEXT.fetch_add(1, Relaxed)], 0))
+    let last = match cfg!(target_os = "linux") {
+        true => NEXT.fetch_add(1, Relaxed),
+        false => 1,
+    };
+    SocketAddr::from(([127, 0, 0, last], 0))
 }
 
 #[tokio::test(flavor = "multi_thread")]

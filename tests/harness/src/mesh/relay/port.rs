@@ -4,7 +4,6 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::OpenOptionsExt;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -39,22 +38,7 @@ impl Port {
 
     /// The device exists until the port is dropped.
     pub(super) fn tun(place: usize, name: &str, host: Ipv4Addr) -> io::Result<Port> {
-        assert!(name.len() < libc::IFNAMSIZ, "{name} is too long");
-        let file = File::options()
-            .read(true)
-            .write(true)
-            .custom_flags(libc::O_NONBLOCK)
-            .open("/dev/net/tun")?;
-        // SAFETY: `ifreq` consists of integers and a raw pointer, for which zero is valid.
-        let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
-        for (target, byte) in request.ifr_name.iter_mut().zip(name.bytes()) {
-            *target = byte as libc::c_char;
-        }
-        request.ifr_ifru.ifru_flags = (libc::IFF_TUN | libc::IFF_NO_PI) as libc::c_short;
-        // SAFETY: TUNSETIFF reads and writes one `ifreq`, which outlives the call.
-        if unsafe { libc::ioctl(file.as_raw_fd(), libc::TUNSETIFF, &raw mut request) } != 0 {
-            return Err(io::Error::last_os_error());
-        }
+        let file = open_tun(name)?;
         let device = Device::Tun { file, host };
         Ok(Port { place, device })
     }
@@ -97,14 +81,7 @@ impl Ports {
     pub(super) fn wait_readable(&self, timeout: Duration) -> impl Iterator<Item = Arc<Port>> {
         let ports = self.lock().clone();
         let mut entries: Vec<_> = ports.iter().map(|port| port.poll_entry()).collect();
-        let timeout = libc::timespec {
-            tv_sec: timeout.as_secs() as libc::time_t,
-            tv_nsec: timeout.subsec_nanos().into(),
-        };
-        let count = entries.len() as libc::nfds_t;
-        // SAFETY: ppoll(2) accesses `count` entries and the timeout, which outlive the call. If a
-        // signal interrupts it, no entry is marked as readable.
-        unsafe { libc::ppoll(entries.as_mut_ptr(), count, &timeout, std::ptr::null()) };
+        poll(&mut entries, timeout);
         let polled = ports.into_iter().zip(entries);
         polled.filter_map(|(port, entry)| (entry.revents != 0).then_some(port))
     }
@@ -183,6 +160,55 @@ impl Packet {
             }
         };
     }
+}
+
+#[cfg(target_os = "linux")]
+fn open_tun(name: &str) -> io::Result<File> {
+    use std::os::unix::fs::OpenOptionsExt;
+
+    assert!(name.len() < libc::IFNAMSIZ, "{name} is too long");
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .custom_flags(libc::O_NONBLOCK)
+        .open("/dev/net/tun")?;
+    // SAFETY: `ifreq` consists of integers and a raw pointer, for which zero is valid.
+    let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
+    for (target, byte) in request.ifr_name.iter_mut().zip(name.bytes()) {
+        *target = byte as libc::c_char;
+    }
+    request.ifr_ifru.ifru_flags = (libc::IFF_TUN | libc::IFF_NO_PI) as libc::c_short;
+    // SAFETY: TUNSETIFF reads and writes one `ifreq`, which outlives the call.
+    if unsafe { libc::ioctl(file.as_raw_fd(), libc::TUNSETIFF, &raw mut request) } != 0 {
+        return Err(io::Error::last_os_error());
+    }
+    Ok(file)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn open_tun(_name: &str) -> io::Result<File> {
+    Err(io::Error::other("network namespaces need Linux"))
+}
+
+/// If a signal interrupts the wait, no entry is marked as readable.
+#[cfg(target_os = "linux")]
+fn poll(entries: &mut [libc::pollfd], timeout: Duration) {
+    let timeout = libc::timespec {
+        tv_sec: timeout.as_secs() as libc::time_t,
+        tv_nsec: timeout.subsec_nanos().into(),
+    };
+    let count = entries.len() as libc::nfds_t;
+    // SAFETY: ppoll(2) accesses `count` entries and the timeout, which outlive the call.
+    unsafe { libc::ppoll(entries.as_mut_ptr(), count, &timeout, std::ptr::null()) };
+}
+
+/// Without ppoll(2), the timeout is rounded up to a millisecond.
+#[cfg(not(target_os = "linux"))]
+fn poll(entries: &mut [libc::pollfd], timeout: Duration) {
+    let milliseconds = timeout.as_micros().div_ceil(1_000) as libc::c_int;
+    let count = entries.len() as libc::nfds_t;
+    // SAFETY: poll(2) accesses `count` entries, which outlive the call.
+    unsafe { libc::poll(entries.as_mut_ptr(), count, milliseconds) };
 }
 
 fn ipv4_destination(packet: &[u8]) -> Option<Ipv4Addr> {
