@@ -187,7 +187,7 @@ pub fn not_built(what: &str) -> SqlError {
         SqlState::FEATURE_NOT_SUPPORTED,
         format!("this build of clusterd does not support {what}"),
     )
-    .with_hint("Released binaries have it. Build with: cargo build --release --features connectors")
+    .with_hint("Build it with: cargo build --release --features connectors")
 }
 
 /// Converts an error of the other system for the statement that has asked it.

@@ -96,6 +96,10 @@ const INSTEAD: &[(&str, &str)] = &[
         "Make the objects with statements of their own.",
     ),
     (
+        "CREATE CLUSTER REPLICA",
+        "Set the number of replicas: ALTER CLUSTER name SET (REPLICATION FACTOR 2).",
+    ),
+    (
         "CREATE ",
         "Leave the statement out: nothing on this server uses such objects.",
     ),
