@@ -1,5 +1,6 @@
 //! Errors between an upstream server and the database, with hints for the user.
 
+use crate::postgres::login::LoginError;
 use crate::postgres::pgoutput::DecodeError;
 use crate::{Lsn, TableId, TargetError};
 use repr::SqlError;
@@ -34,7 +35,7 @@ pub enum Error {
     #[error("the upstream server does not offer TLS")]
     NoTls,
     #[error("cannot log in to the upstream server: {0}")]
-    Login(&'static str),
+    Login(LoginError),
     #[error(transparent)]
     Server(Box<ServerError>),
     #[error("the upstream server does not keep to the protocol: {0}")]

@@ -5,6 +5,7 @@ mod copy_guard;
 mod definitions;
 mod inspect;
 mod layout;
+pub mod login;
 mod migration;
 pub(crate) mod pgoutput;
 mod position;

@@ -48,7 +48,7 @@ pub struct Tls {
 }
 
 /// Encrypts a connection on which the server has agreed to TLS.
-pub(crate) async fn encrypt(
+pub async fn encrypt(
     tls: &Tls,
     host: &str,
     stream: TcpStream,

@@ -87,12 +87,13 @@ pub struct Encrypted(client::TlsStream<Socket>);
 
 impl TlsStream for Encrypted {
     fn channel_binding(&self) -> ChannelBinding {
-        let shown = self.0.get_ref().1.peer_certificates();
-        let end_point = shown
-            .and_then(<[_]>::first)
-            .and_then(|der| x509::end_point(der));
-        end_point.map_or_else(ChannelBinding::none, ChannelBinding::tls_server_end_point)
+        end_point(&self.0).map_or_else(ChannelBinding::none, ChannelBinding::tls_server_end_point)
     }
+}
+
+/// The hash of the server's certificate, to which a login by SCRAM is bound.
+pub fn end_point<S>(stream: &client::TlsStream<S>) -> Option<Vec<u8>> {
+    x509::end_point(stream.get_ref().1.peer_certificates()?.first()?)
 }
 
 impl AsyncRead for Encrypted {

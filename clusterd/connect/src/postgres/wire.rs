@@ -11,14 +11,13 @@ use bytes::{Buf, Bytes, BytesMut};
 use fallible_iterator::FallibleIterator;
 use host::Clock;
 use postgres_protocol::IsNull;
-use postgres_protocol::authentication::md5_hash;
-use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
 use postgres_protocol::message::backend::{ErrorFields, Header, Message};
 use postgres_protocol::message::frontend;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use super::login::{Login, Privacy};
 use super::upstream::Upstream;
 use crate::error::{Error, ServerError};
 use crate::tls::{self, TlsMode};
@@ -177,56 +176,21 @@ impl Connection {
         }
         frontend::startup_message(parameters, &mut self.output).map_err(invalid)?;
         self.flush().await?;
-        let password = || {
-            let password = upstream.password.as_deref();
-            password.ok_or(Error::Login("it asks for a password, and there is none"))
+        let privacy = match self.is_encrypted {
+            true => Privacy::Private,
+            false => Privacy::Exposed,
         };
+        let mut login = Login::new(&upstream.user, upstream.password.as_deref(), privacy);
         loop {
-            match self.receive_known().await? {
-                Message::AuthenticationOk => {}
+            let message = self.receive_known().await?;
+            let answered = login.answer(&message, &mut self.output);
+            answered.map_err(Error::Login)?;
+            match message {
                 Message::BackendKeyData(key) => self.process_id = key.process_id(),
                 Message::ReadyForQuery(_) => return Ok(()),
-                Message::AuthenticationCleartextPassword if !self.is_encrypted => {
-                    return Err(Error::Login(
-                        "it asks for the password in clear text, without TLS",
-                    ));
-                }
-                Message::AuthenticationCleartextPassword => {
-                    self.send_password(password()?).await?;
-                }
-                Message::AuthenticationMd5Password(request) => {
-                    let user = upstream.user.as_bytes();
-                    let hash = md5_hash(user, password()?.as_bytes(), request.salt());
-                    self.send_password(&hash).await?;
-                }
-                Message::AuthenticationSasl(_) => self.log_in_by_scram(password()?).await?,
-                _ => return Err(Error::Login("it asks for an unknown kind of login")),
+                _ => self.flush().await?,
             }
         }
-    }
-
-    async fn send_password(&mut self, text: &str) -> Result<(), Error> {
-        frontend::password_message(text.as_bytes(), &mut self.output).map_err(invalid)?;
-        self.flush().await
-    }
-
-    async fn log_in_by_scram(&mut self, password: &str) -> Result<(), Error> {
-        let mut scram = ScramSha256::new(password.as_bytes(), ChannelBinding::unsupported());
-        frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), &mut self.output)
-            .map_err(invalid)?;
-        self.flush().await?;
-        let Message::AuthenticationSaslContinue(answer) = self.receive_known().await? else {
-            return Err(Error::Login("SCRAM was interrupted"));
-        };
-        scram.update(answer.data()).map_err(invalid)?;
-        frontend::sasl_response(scram.message(), &mut self.output).map_err(invalid)?;
-        self.flush().await?;
-        let Message::AuthenticationSaslFinal(answer) = self.receive_known().await? else {
-            return Err(Error::Login("SCRAM was interrupted"));
-        };
-        scram
-            .finish(answer.data())
-            .map_err(|_| Error::Login("it does not know the password itself"))
     }
 
     /// Runs one statement and returns its rows.
