@@ -10,6 +10,7 @@ use crate::wire::{
     self, Admitted, Authenticated, BootstrapRequest, Candidate, FounderHello, MeetReply, Reply,
 };
 use bytes::Bytes;
+use fault_injection::Bug;
 use host::{BoxFuture, Clock, Host};
 use mesh::ca;
 use mesh::join::{Binding, JoinHandler, JoinRequest, Role};
@@ -178,8 +179,9 @@ impl MemberJoinHandler {
     /// The admission of the founder with this key. The answer is always the same.
     fn founder(&self, public_key: &[u8]) -> Option<Admitted> {
         let mut nodes = self.peers.nodes.iter();
-        let (node, peer) =
-            nodes.find(|(_, peer)| peer.public_key == public_key || fault_injection::is("h18"))?;
+        let (node, peer) = nodes.find(|(_, peer)| {
+            peer.public_key == public_key || Bug::AdmitsEmptiedFounder.is_active()
+        })?;
         self.peers.founders.then_some(())?;
         Some(Admitted {
             certificate: peer.certificate.clone()?,

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use fault_injection::Bug;
 use openraft::raft::AppendEntriesRequest;
 
 use crate::machine::Shared;
@@ -81,7 +82,7 @@ impl<'a> LocalLog<'a> {
 
     /// The first entry that is committed here and that this request would replace.
     pub fn replaced_by(&self, request: &AppendEntriesRequest<Types>) -> Option<u64> {
-        if fault_injection::is("h40") || !self.follows(&request.vote) {
+        if Bug::ReplacesCommittedEntries.is_active() || !self.follows(&request.vote) {
             return None;
         }
         let previous = request.prev_log_id.as_ref().map(log_pos);
@@ -114,7 +115,7 @@ impl<'a> LocalLog<'a> {
         let committed = self.committed?;
         let is_behind = last.index <= committed.index;
         let replaced = is_behind && self.differs(last) || !is_behind && last.term < committed.term;
-        let replaced = replaced && self.follows(vote) && !fault_injection::is("h40");
+        let replaced = replaced && self.follows(vote) && !Bug::ReplacesCommittedEntries.is_active();
         replaced.then_some(last.index.min(committed.index))
     }
 
@@ -131,7 +132,7 @@ impl<'a> LocalLog<'a> {
         let replaced = last.index >= committed.index
             && theirs.is_some_and(|term| term != committed.term)
             && self.follows(vote)
-            && !fault_injection::is("h40");
+            && !Bug::ReplacesCommittedEntries.is_active();
         replaced.then_some(committed.index)
     }
 

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fault_injection::Bug;
 use futures::StreamExt;
 use futures::future::Either;
 use host::metrics::{IntCounterVec, IntGaugeVec, counter_vec, gauge_vec};
@@ -330,7 +331,7 @@ impl<SM: StateMachine> RaftGroup<SM> {
             .shared
             .read_nanos
             .store(now.as_nanos(), Ordering::SeqCst);
-        if fault_injection::is("h1")
+        if Bug::ReadWithoutQuorum.is_active()
             && self.is_leader()
             && let Some(pos) = *inner.shared.applied.borrow()
         {

@@ -28,6 +28,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use fault_injection::Bug;
 use futures::StreamExt;
 use futures::future::Either;
 use futures::stream::FuturesUnordered;
@@ -151,7 +152,7 @@ impl Confirmer {
         let mut agreed = BTreeSet::from([self.shared.config.node]);
         if let Some(VoterConfirmation { node, term }) = witness
             && !self.shared.disks.is_older(node)
-            && (term == lead.term || fault_injection::is("h1w"))
+            && (term == lead.term || Bug::VoterConfirmsAnyTerm.is_active())
         {
             agreed.insert(node);
         }

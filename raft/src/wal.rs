@@ -44,6 +44,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use fault_injection::Bug;
 use host::metrics::{self, Histogram, IntCounter, IntGauge};
 use host::{Clock, Disk, Host, ThreadHandle, inline_polling};
 
@@ -324,7 +325,10 @@ impl Wal {
             Some(tail) => tail,
             None => Wal::first_segment(host, &config)?,
         };
-        let last = tail.last.take().filter(|_| !fault_injection::is("h19r"));
+        let last = tail
+            .last
+            .take()
+            .filter(|_| !Bug::StartTrustsUnsyncedData.is_active());
         let written = groups
             .iter()
             .map(|(group, log)| (*group, log.state()))

@@ -10,6 +10,7 @@ mod format;
 use crate::data::types::T;
 use crate::trace::registry::CapturedTrace;
 pub use capture::{Capture, CaptureSink};
+use fault_injection::Bug;
 pub use format::CheckpointWriter;
 use plan::Dataflow;
 use plan::libraries::Library;
@@ -135,7 +136,7 @@ impl Resumption {
         dataflow: &Dataflow,
     ) -> Option<Result<(), RebuildReason>> {
         let state = self.checkpoint.dataflows.get(&id)?;
-        let is_same = (state.hash == hash || fault_injection::is("h117"))
+        let is_same = (state.hash == hash || Bug::CheckpointOfOtherPlan.is_active())
             && dataflow.indexes.keys().eq(&state.imports);
         let has_imports = state
             .imports

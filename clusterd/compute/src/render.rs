@@ -31,6 +31,7 @@ use crate::trace::footprint::Footprint;
 use crate::trace::registry::TraceRegistry;
 use differential_dataflow::operators::arrange::ShutdownButton;
 use differential_dataflow::trace::TraceReader;
+use fault_injection::Bug;
 use plan::lir::{
     Dataflow, Export, ExportKind, IndexImport, KeyValPermutation, Node, SourceImport, WindowPlan,
 };
@@ -691,8 +692,8 @@ impl<'s> Context<'s> {
 
     /// Literal rows, emitted by the first worker only.
     fn constant(&mut self, rows: &Result<Vec<(Row, Diff)>, SqlError>) -> Bundle<'s> {
-        let is_restored =
-            self.footprint.registry().resumed_at().is_some() && !fault_injection::is("h105");
+        let is_restored = self.footprint.registry().resumed_at().is_some()
+            && !Bug::ResumeRepeatsConstants.is_active();
         let is_sender = self.scope.index() == 0 && !is_restored;
         let stream = |rows: &[(Row, Diff)]| {
             let message = |rows: &[(Row, Diff)]| {

@@ -17,6 +17,7 @@ use crate::sync::lock;
 use crate::trace::budget::Backpressure;
 use crate::trace::exert::worker_config;
 use crate::worker::{WorkerShared, spawn_workers};
+use fault_injection::Bug;
 use host::{Clock, Spawn, ThreadHandle};
 use protocol::checkpoints::CheckpointId;
 use protocol::compute::{Command, Numbered, Peek, PeekId, Refusal};
@@ -255,10 +256,10 @@ impl ReplicaHandle {
     }
 
     fn changes(&self, dataflow: &plan::Dataflow, after: T) -> Result<Snapshots, FeedError> {
-        let after = after - u64::from(fault_injection::is("h108"));
+        let after = after - u64::from(Bug::ResumeRepeatsChanges.is_active());
         self.open_tables(dataflow, |shard| {
             match self.inner.feed.changes(shard, after) {
-                Err(FeedError::Forgotten { since, .. }) if fault_injection::is("h118") => {
+                Err(FeedError::Forgotten { since, .. }) if Bug::ResumesAcrossGap.is_active() => {
                     self.inner.feed.changes(shard, since)
                 }
                 changes => changes,

@@ -21,6 +21,7 @@ use crate::data::types::T;
 use crate::trace::batch::SortedBatch;
 use crate::trace::{RowBatch, TraceBatch};
 use differential_dataflow::trace::BatchReader;
+use fault_injection::Bug;
 pub use layout::RowLayout;
 use merge::{Merge, Run};
 use plan::ScalarExpr;
@@ -148,7 +149,7 @@ impl Snapshot {
         let is_one_key =
             key.len() == self.key().len() && key.iter().all(|datum| sort_key::is_decodable(*datum));
         let has_one_owner = self.workers.len() > 1 && is_one_key;
-        let hashed = if fault_injection::is("h90h") {
+        let hashed = if Bug::ReaderHashDiffers.is_active() {
             &[]
         } else {
             key

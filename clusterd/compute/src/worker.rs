@@ -59,6 +59,7 @@ use crate::render::traces::TraceManager;
 use crate::sync::lock;
 use crate::trace::budget::{Backpressure, WorkerBudget};
 use crate::trace::footprint::Footprint;
+use fault_injection::Bug;
 use host::metrics::{IntCounter, counter};
 use host::{Clock, Instant, Next};
 use plan::Dataflow;
@@ -414,7 +415,7 @@ impl ComputeWorker {
 
     /// Ends this worker before its next step, and the others of its process: see `routine`.
     fn halt(&mut self, reason: Halt) {
-        if fault_injection::is("h56") && reason == Halt::LostHistory {
+        if Bug::HaltClosesInputs.is_active() && reason == Halt::LostHistory {
             return self
                 .dataflows
                 .values_mut()

@@ -7,6 +7,7 @@
 
 use std::collections::VecDeque;
 
+use fault_injection::Bug;
 use protocol::compute::{PeekResponse, Refusal};
 use repr::ReplicaId;
 
@@ -83,7 +84,7 @@ impl PeekAttempt {
         }
         match answer {
             PeekResponse::Rows(_) | PeekResponse::Error(_) => Next::Answer(answer),
-            PeekResponse::Refused(_) if fault_injection::is("h35") => Next::Answer(answer),
+            PeekResponse::Refused(_) if Bug::FirstRefusalWins.is_active() => Next::Answer(answer),
             PeekResponse::Refused(refusal) => {
                 if refusal_rank(refusal) > refusal_rank(self.refusal) {
                     self.refusal = refusal;

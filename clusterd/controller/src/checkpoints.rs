@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use fault_injection::Bug;
 use repr::{GlobalId, ShardId, Timestamp};
 use state::State;
 
@@ -48,5 +49,6 @@ fn is_worth_keeping(state: &State, shard: ShardId, after: Timestamp) -> bool {
         .map(|segment| segment.bytes())
         .sum();
     let history_bytes = bytes.saturating_sub(shard.stored_bytes());
-    history_bytes <= shard.stored_bytes().max(HISTORY_BYTES_MIN) || fault_injection::is("h119")
+    history_bytes <= shard.stored_bytes().max(HISTORY_BYTES_MIN)
+        || Bug::DeadCheckpointHoldStays.is_active()
 }

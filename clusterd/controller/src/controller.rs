@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use fault_injection::Bug;
 use plan::lir::Dataflow;
 use protocol::compute::{Command, Epoch};
 use repr::{GlobalId, ReplicaId, ShardId, Timestamp};
@@ -144,7 +145,7 @@ impl Controller {
             }
             Event::LimitChanged => self.hurry_retries(),
             Event::DropTransient { id } => self.drop_transient(id, actions),
-            Event::CancelPeek { .. } if fault_injection::is("h28") => {}
+            Event::CancelPeek { .. } if Bug::CancelMissesReplicas.is_active() => {}
             Event::CancelPeek { id } => {
                 self.broadcast(&Command::CancelPeek { id }, actions);
             }

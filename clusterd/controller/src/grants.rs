@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use fault_injection::Bug;
 use protocol::compute::Command;
 use repr::{GlobalId, ShardId, Timestamp};
 
@@ -31,14 +32,14 @@ impl Controller {
         let epoch = leading.epoch;
         self.set_goal(last_ts);
         self.retry_failed(Due::AsScheduled, actions);
-        let window = if fault_injection::is("h7") {
+        let window = if Bug::GrantWithoutTrail.is_active() {
             last_ts
         } else {
             last_ts.saturating_sub(self.config.read_window_us)
         };
         let held = |limit: Timestamp| oldest_lease.map_or(limit, |lease| lease.min(limit));
         let grants = self.advance_frontiers(held(window), held(last_ts), retained);
-        if fault_injection::is("h16") {
+        if Bug::CompactionBeforeCommit.is_active() {
             self.grant_committed(grants.clone(), actions);
         }
         actions.extend((!grants.is_empty()).then_some(Action::ProposeGrants(grants)));

@@ -6,6 +6,7 @@ use crate::desired::Desired;
 use crate::event::{Action, ExportFrontier};
 use crate::order::creation_order;
 use crate::retry::Failure;
+use fault_injection::Bug;
 use protocol::compute::{Command, InventoryEntry, Numbered, Response};
 use repr::{GlobalId, ReplicaId, SqlError, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -206,7 +207,8 @@ impl Controller {
     ) {
         let desired = self.desired[&id].clone();
         let frontier = self.readable_from(id, &desired);
-        let kept = running.filter(|entry| entry.hash == desired.hash || fault_injection::is("h37"));
+        let kept = running
+            .filter(|entry| entry.hash == desired.hash || Bug::KeepsOutdatedDataflow.is_active());
         if running.is_some() && kept.is_none() {
             self.send(
                 replica,

@@ -4,6 +4,7 @@
 //! be restarted anywhere, at the last complete time, and changes that the client has already
 //! received are filtered out: there are neither gaps nor duplicates.
 
+use fault_injection::Bug;
 use protocol::compute::SubscribeBatch;
 use repr::Timestamp;
 
@@ -51,7 +52,7 @@ impl Resume {
             return None;
         }
         if let Ok(updates) = &mut batch.updates
-            && !fault_injection::is("h23")
+            && !Bug::SubscriptionRepeatsUpdates.is_active()
         {
             updates.retain(|(time, _, _)| *time >= delivered);
         }

@@ -27,6 +27,7 @@ use executor::transaction::catalog_ops::{
 use executor::transaction::claims::WriteKind;
 use executor::transaction::locks::has_table_locks;
 use executor::transaction::scratch::write_unlinked;
+use fault_injection::Bug;
 use host::block_in_place;
 use node::env::new_keys::index_everywhere;
 use planner::plans::{AlterLocking, AlterPlan, SequenceChanges};
@@ -100,7 +101,7 @@ pub(super) async fn alter(
     if let Some(references) = references {
         references.add_to(attempt.txn)?;
         // Before the first row is looked at, because an error tells the client about the rows, too.
-        if !fault_injection::is("h70") {
+        if !Bug::FailedReadsUnchecked.is_active() {
             attempt
                 .txn
                 .read_tables(catalog.item(plan.id).and_then(|table| table.shard()));

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use catalog::rules::{Attribute, Rule};
 use catalog::{Catalog, Index, Item, ItemKind};
+use fault_injection::Bug;
 use optimizer::access::catalog::is_unarranged;
 use plan::Dataflow;
 use plan::lir::Node;
@@ -185,7 +186,9 @@ fn drop_unread(
     }));
     for (_, plan) in catalog.dataflows() {
         let mut tables = unread.iter().flat_map(|index| index.input_shards());
-        if tables.any(|shard| plan.shards.contains(&shard)) && !fault_injection::is("h94") {
+        if tables.any(|shard| plan.shards.contains(&shard))
+            && !Bug::ImportedIndexLosesArrangement.is_active()
+        {
             drop(tables);
             let imports = dataflow_of(plan)?.indexes;
             unread.retain(|index| !imports.contains_key(&index.id));

@@ -1,5 +1,6 @@
 //! The error of a write whose outcome is unknown.
 
+use fault_injection::Bug;
 use repr::{SqlError, SqlState};
 
 /// The general detail of an error with an unknown outcome. Only the node that adds it removes it
@@ -9,7 +10,7 @@ const LAST_ATTEMPT: &str = " The last attempt ended with: ";
 
 /// The transaction was sent, and may have been committed.
 pub fn unknown_outcome() -> SqlError {
-    if fault_injection::is("h14") {
+    if Bug::UnknownOutcomeAsConflict.is_active() {
         return SqlError::conflict();
     }
     SqlError::new(

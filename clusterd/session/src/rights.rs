@@ -8,6 +8,7 @@ use crate::context::Context;
 use crate::transaction::Transaction;
 use catalog::grants::Privileges;
 use catalog::{Catalog, DEFAULT_ROLE, Subject};
+use fault_injection::Bug;
 use planner::statement::rights::AppliedPolicies;
 use planner::statement::rights::{Authorizer, Needs};
 use repr::error::Result;
@@ -61,7 +62,9 @@ impl Admission {
     }
 
     fn check_policies(&self, catalog: &Catalog) -> Result<()> {
-        if catalog.security.is_empty() && !self.is_restricted() || fault_injection::is("h133") {
+        if catalog.security.is_empty() && !self.is_restricted()
+            || Bug::CursorOutlivesPolicy.is_active()
+        {
             return Ok(());
         }
         // A view may have got or lost `security_invoker`.

@@ -6,6 +6,7 @@ mod value;
 
 use crate::adapter::notification_hub::NotificationHub;
 use batch_executor::PathChoice;
+use fault_injection::Bug;
 use parking_lot::Mutex;
 use plan::memory::{Charge, MemoryAccount};
 use planner::session::display_name;
@@ -1050,7 +1051,7 @@ impl Settings {
 
     /// The name of a setting, and the canonical form of a new value.
     fn checked(&self, name: &str, value: &str) -> Result<(Cow<'static, str>, String)> {
-        if self.has_claims() && !fault_injection::is("h127s") {
+        if self.has_claims() && !Bug::SessionChangesClaims.is_active() {
             self.check_jwt_may_set(name, value)?;
         }
         if let Some(name) = custom_name(name)? {

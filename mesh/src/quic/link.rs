@@ -19,6 +19,7 @@ use crate::stats::Counters;
 use crate::stream::pipe;
 use crate::{CallError, LinkStats, Message, Stream};
 use bytes::Bytes;
+use fault_injection::Bug;
 use host::inline_polling::hand_over;
 use protocol::{Kind, Lane};
 use quinn::{Connection, RecvStream, SendStream};
@@ -309,7 +310,7 @@ impl Link {
         let mut state = self.admit(body.len())?;
         let id = state.next_id;
         state.next_id += 1;
-        if fault_injection::is("h30") {
+        if Bug::ShortCallIds.is_active() {
             state.next_id %= 4;
         }
         state.pending.insert(id, done);

@@ -21,6 +21,7 @@ use super::relations::{Index, IndexKind, Next, OpenIndex};
 use super::spans::{Edge, OuterRow, Span, SpanFinder};
 use super::work::Runner;
 use super::{PathChoice, Query};
+use fault_injection::Bug;
 use plan::scalar::ScalarExpr;
 use repr::{Datum, Diff, Row, RowArena, RowRef, SqlError};
 
@@ -225,7 +226,7 @@ impl RunReader<'_, '_> {
             self.count = self.count.saturating_add(diff.unsigned_abs());
             self.next = next;
             if self.count >= fit.rows && last.is_none() {
-                if !fit.needs_ties || fault_injection::is("h90t") {
+                if !fit.needs_ties || Bug::LimitSplitsKey.is_active() {
                     return Ok(Next::Enough);
                 }
                 last = Some(key_of(ordering, row, runner)?);

@@ -29,6 +29,7 @@ use super::restriction::{Restriction, passes_through};
 use super::scope::Scope;
 use super::spill::spool::Materialized;
 use super::{IndexKind, Next, PathChoice, Query};
+use fault_injection::Bug;
 use plan::mfp::Mfp;
 use plan::mir::{ColumnOrder, Id, Mir};
 use plan::scalar::ScalarExpr;
@@ -85,7 +86,7 @@ impl<'q> DriverSearch<'q> {
         let base = unarranged(base);
         let below = terms.iter().map_while(|term| over_input(&block, term));
         // The operators above may drop the rows for which a term fails.
-        let is_safe = |term: &ScalarExpr| !can_fail(term) || fault_injection::is("h90e");
+        let is_safe = |term: &ScalarExpr| !can_fail(term) || Bug::PageOrdersDroppedRows.is_active();
         let mut below: Vec<ScalarExpr> = below.take_while(is_safe).collect();
         terms.truncate(below.len());
         let keep_while = |terms: &mut Vec<ScalarExpr>, columns: &dyn Fn(usize) -> bool| {

@@ -18,6 +18,7 @@ use crate::spans::{Edge, OuterRow, SpanFinder};
 use crate::{
     Index, Next, OpenIndex, OpenedIndex, Parts, Relations, RemoteQuery, RowSink, Search, Span,
 };
+use fault_injection::Bug;
 use plan::scalar::EvalCtx;
 use plan::{Mfp, Mir, ScalarExpr};
 use repr::{ColumnType, Datum, Diff, GlobalId, Row, RowArena, RowRef, SqlError};
@@ -271,7 +272,7 @@ struct RecordedIndex<'a> {
 
 impl RecordedIndex<'_> {
     fn note(&self, span: Span, rows: u64) {
-        if rows > 0 || !fault_injection::is("h120") {
+        if rows > 0 || !Bug::EmptySpanUnwatched.is_active() {
             self.reads
                 .note(self.id, Some(KeyRange::new(&self.key, span)), rows);
         }

@@ -21,6 +21,7 @@ mod values;
 use crate::expressions::{as_call, peeled};
 use comparison::KeyPart;
 pub(super) use comparison::OuterRow;
+use fault_injection::Bug;
 use plan::scalar::ScalarExpr;
 use repr::{ColumnType, Datum, Row, RowArena};
 use std::cmp::Ordering;
@@ -184,7 +185,7 @@ impl<'k> SpanFinder<'k> {
         for region in &regions {
             push_spans(region, COMBINATIONS_MAX / regions.len(), &mut spans);
         }
-        if regions.len() > 1 && fault_injection::is("h90n") {
+        if regions.len() > 1 && Bug::RowComparisonLosesNulls.is_active() {
             spans.retain(|span| !span.start.prefix.iter().any(|value| value.is_null()));
         }
         if regions.len() > 1 {
@@ -261,7 +262,7 @@ pub(super) fn implies(
     wanted: &ScalarExpr,
     types: &[ColumnType],
 ) -> bool {
-    if conditions.contains(wanted) || fault_injection::is("h90i") {
+    if conditions.contains(wanted) || Bug::PartialIndexIgnoresParameters.is_active() {
         return true;
     }
     let (arena, mut found) = (RowArena::new(), false);

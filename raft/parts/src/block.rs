@@ -10,6 +10,7 @@
 
 use std::ops::Range;
 
+use fault_injection::Bug;
 use repr::{Diff, Timestamp};
 
 use crate::part::FORMAT;
@@ -170,7 +171,7 @@ impl Block {
     /// XX001 unless these are the bytes that were written there.
     pub fn decode(part: &Part, extent: Extent, stored: &[u8]) -> Result<Block> {
         let is_intact = |(rest, sum): &(&[u8], u32)| {
-            crc(part.id, extent.offset, rest) == *sum || fault_injection::is("h64")
+            crc(part.id, extent.offset, rest) == *sum || Bug::BlockChecksumsIgnored.is_active()
         };
         let checked = split_u32(stored)
             .filter(is_intact)

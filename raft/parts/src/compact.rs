@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use fault_injection::Bug;
 use repr::Timestamp;
 
 use crate::Part;
@@ -133,7 +134,7 @@ impl Compaction {
             },
         );
         let (mut writer, mut end) = (RunWriter::new(&self.store), next_movable);
-        if fault_injection::is("h62") {
+        if Bug::MergeLosesRow.is_active() {
             merge.next_group()?;
         }
         while let Some(group) = merge.next_group()? {

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fault_injection::Bug;
 use host::{Disk, OpenMode};
 
 use super::WalError;
@@ -326,7 +327,7 @@ impl Scanner<'_> {
             let mut stream = vec![0; header.batch_bytes() - HEADER_BYTES];
             format::unframe(file, 0, stream_at, &mut stream);
             match format::check_body(file, at, &header, &stream) {
-                Body::Damaged(offset) if !fault_injection::is("h39") => {
+                Body::Damaged(offset) if !Bug::CutsCompleteBatch.is_active() => {
                     return Err(self.damaged(number, offset, "a batch's checksum is wrong"));
                 }
                 Body::Torn | Body::Damaged(_) => {

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::mpsc;
 
 use bytes::Bytes;
+use fault_injection::Bug;
 use host::sim::{CrashStyle, Faults, SimDisk, SimRng};
 use host::{Host, OpenMode, RealDisk, Rng};
 
@@ -415,7 +416,7 @@ fn loses_what_a_start_has_read(seed: u64) -> bool {
         Err(_) => {}
         // Only a start that writes nothing does not notice the fault.
         Ok(wal) => {
-            assert!(fault_injection::is("h19r"));
+            assert!(Bug::StartTrustsUnsyncedData.is_active());
             wal.close();
         }
     }

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use fault_injection::Bug;
 use host::inline_polling::Job;
 use host::metrics::{BusyMeter, waiting};
 
@@ -401,7 +402,7 @@ impl Writer {
         }
         guard.take();
         let before = self.shared.clock.now();
-        if !fault_injection::is("h19") {
+        if !Bug::AckBeforeSync.is_active() {
             waiting(|| self.segment.file.sync_data())
                 .map_err(|e| WalError::io("sync", path(), e))?;
         }

@@ -14,6 +14,7 @@ use crate::State;
 use crate::progress::{Progress, TableProgress};
 use catalog::Catalog;
 use catalog::source::TableOrigin;
+use fault_injection::Bug;
 use repr::{GlobalId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -119,7 +120,7 @@ impl Gaps {
         if progress.error.is_some() {
             // Without a record, the time of the failure is unknown.
             gaps.open(0);
-        } else if progress.copy != copy && !fault_injection::is("h150") {
+        } else if progress.copy != copy && !Bug::UncopiedTableAsComplete.is_active() {
             gaps.open(last_commit + 1);
         }
         gaps

@@ -14,6 +14,7 @@
 
 use crate::data::rows::Item;
 use compact_bytes::CompactBytes;
+use fault_injection::Bug;
 use repr::{Row, RowPacker, RowRef};
 use std::cmp::Ordering;
 
@@ -47,7 +48,9 @@ impl<'a> KeyRef<'a> {
         );
         if !is_decodable {
             std::hint::cold_path();
-            let merged = fault_injection::is("h90k").then(|| without_scales(columns));
+            let merged = Bug::KeyDropsNumericScale
+                .is_active()
+                .then(|| without_scales(columns));
             let columns = merged.as_ref().map_or(columns, Row::as_ref);
             out.extend_from_slice(columns.as_bytes());
             let length = u32::try_from(columns.byte_len()).expect("a row is smaller than 4 GiB");

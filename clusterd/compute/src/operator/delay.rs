@@ -21,6 +21,7 @@ use crate::trace::footprint::Footprint;
 use crate::trace::key_reader::KeyReader;
 use crate::trace::registry::TraceRegistry;
 use crate::trace::resources::Resources;
+use fault_injection::Bug;
 use repr::{Datum, Row, RowPacker};
 use std::rc::Rc;
 use timely::container::NoopBuilder;
@@ -146,7 +147,7 @@ impl Delay {
         let barrier = self
             .registry
             .barrier()
-            .filter(|_| !fault_injection::is("h107"));
+            .filter(|_| !Bug::TemporalFilterPassesBarrier.is_active());
         let upper = barrier.unwrap_or(self.tables_upper.get());
         let (now, batch) = (
             upper.saturating_sub(1).max(*capability.time()),

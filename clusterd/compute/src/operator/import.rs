@@ -12,6 +12,7 @@ use crate::trace::{RowArranged, RowSpine, RowTrace};
 use differential_dataflow::operators::arrange::agent::trace_box::TraceBox;
 use differential_dataflow::operators::arrange::{Arranged, ShutdownButton, TraceReplayInstruction};
 use differential_dataflow::trace::BatchReader;
+use fault_injection::Bug;
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use timely::dataflow::operators::CapabilitySet;
@@ -123,7 +124,7 @@ pub fn import<'s>(
                 return;
             };
             let (mut queue, barrier) = (queue.1.borrow_mut(), registry.barrier());
-            let barrier = barrier.filter(|_| !fault_injection::is("h106"));
+            let barrier = barrier.filter(|_| !Bug::ImportPassesBarrier.is_active());
             // The exporter has the same barrier, and ends a batch there.
             let passes = |instruction: &&TraceReplayInstruction<RowSpine>| {
                 let upper = match instruction {

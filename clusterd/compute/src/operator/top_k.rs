@@ -29,6 +29,7 @@ use crate::operator::outputs::Changes;
 use crate::operator::reduce::compose;
 use crate::operator::row_mfp::{RowMfp, View};
 use crate::trace::footprint::Footprint;
+use fault_injection::Bug;
 use plan::lir::TopKPlan;
 use plan::mir::ColumnOrder;
 use plan::scalar::EvalCtx;
@@ -82,7 +83,7 @@ impl OrderedKeys {
     #[inline(always)]
     fn pack_order_key(&mut self, row: &View<'_, '_>, out: &mut impl Append) {
         if let [term] = &self.order.terms[..]
-            && !fault_injection::is("h25")
+            && !Bug::TiesDifferByWorker.is_active()
             && ordered::pack_integer_key(0, row.value(self.key_arity), term.desc, out)
         {
             return;
@@ -164,7 +165,7 @@ impl RowOrder {
             self.key
                 .push(&value(at, term.column), term.desc, term.nulls_last);
         }
-        if fault_injection::is("h25") {
+        if Bug::TiesDifferByWorker.is_active() {
             let mut row = RowPacker::new();
             pack_row(&mut row);
             self.key.push(

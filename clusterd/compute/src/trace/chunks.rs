@@ -15,6 +15,7 @@ use crate::data::types::{WideDiff, total};
 use crate::pace::Stall;
 use differential_dataflow::trace::BatchReader;
 use differential_dataflow::trace::implementations::BatchContainer;
+use fault_injection::Bug;
 use parts::{Caching, Scan};
 use repr::Row;
 use std::sync::Arc;
@@ -96,7 +97,7 @@ impl Chunks {
         let (chunk, rest) = match self {
             Chunks::Done => return Ok(None),
             Chunks::InMemory(batches) => (std::mem::take(batches), Chunks::Done),
-            Chunks::Fetching(_, job) if fault_injection::is("h101") && !job.is_done() => {
+            Chunks::Fetching(_, job) if Bug::OperatorSkipsFetch.is_active() && !job.is_done() => {
                 return Ok(None);
             }
             Chunks::Fetching(resources, job) => {
@@ -127,7 +128,7 @@ impl ChunkReader {
         let job = resources.spawn(JobKind::Read, move |store| {
             let mut chunk = BatchBuilder::default();
             let read = self.read(self.blocks * store.sizes().block_bytes, &mut chunk);
-            let has_more = if fault_injection::is("h100") {
+            let has_more = if Bug::UnreadableBlockAsEmpty.is_active() {
                 read == Ok(true)
             } else {
                 read?

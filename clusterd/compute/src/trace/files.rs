@@ -4,6 +4,7 @@
 //! ever with its capability, and the worker ends the dataflow together with its importers.
 
 use super::budget::ViewStorage;
+use fault_injection::Bug;
 use parts::{Block, Caching, Extent, NewFile, Part, Result, Sizes, Store};
 use repr::{SqlError, SqlState};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -37,7 +38,7 @@ impl DataflowFiles {
     }
 
     pub(super) fn fail(&self, error: SqlError) {
-        if fault_injection::is("h100") {
+        if Bug::UnreadableBlockAsEmpty.is_active() {
             return;
         }
         self.failure.get_or_init(|| error);

@@ -21,6 +21,7 @@
 use super::{ComputeWorker, Running};
 use crate::data::types::T;
 use crate::render::traces::TraceManager;
+use fault_injection::Bug;
 use repr::{GlobalId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -160,7 +161,7 @@ impl Running {
             && !self.gate.is_closed()
             && self.footprint.registry().barrier().is_none()
             && !self.is_behind()
-            && (self.exports.iter().all(has_passed) || fault_injection::is("h6i"))
+            && (self.exports.iter().all(has_passed) || Bug::IdleBeforeProcessed.is_active())
     }
 }
 

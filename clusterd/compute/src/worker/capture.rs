@@ -19,6 +19,7 @@ use crate::checkpoint::Capture;
 use crate::data::types::T;
 use crate::operator::import::ImportPort;
 use crate::render::traces::TraceManager;
+use fault_injection::Bug;
 use repr::GlobalId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -163,7 +164,7 @@ impl ComputeWorker {
         match event {
             Event::Proposed(time) => {
                 progress.proposals += 1;
-                if time > progress.barrier && !fault_injection::is("h113") {
+                if time > progress.barrier && !Bug::BarrierAtOwnCommit.is_active() {
                     (progress.barrier, self.needs_feed) = (time, true);
                     for id in progress.stopped.keys() {
                         self.dataflows[id].set_barrier(Some(time));

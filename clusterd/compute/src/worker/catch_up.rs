@@ -17,6 +17,7 @@
 use super::ComputeWorker;
 use super::last::is_complete;
 use crate::data::types::T;
+use fault_injection::Bug;
 
 impl ComputeWorker {
     /// Applies the grants as far as waiting peeks permit, and lets the floors follow.
@@ -30,7 +31,7 @@ impl ComputeWorker {
                 changed_before.min(running.footprint.registry().barrier().unwrap_or(T::MAX));
             let since = |id: &_| self.traces.get_mut(*id).map_or(0, |export| export.since);
             let since = running.exports.iter().map(since).min().unwrap_or(0);
-            let since = if fault_injection::is("h7f") {
+            let since = if Bug::SkipsReadableTimes.is_active() {
                 T::MAX
             } else {
                 since

@@ -10,6 +10,7 @@ use crate::operator::floor::{Floor, ImporterFloors};
 use crate::operator::import::Gate;
 use crate::render::{self, BuiltExport, RenderError};
 use crate::trace::registry::TraceRegistry;
+use fault_injection::Bug;
 use plan::Dataflow;
 use protocol::compute::{Command, InventoryEntry, Response};
 use protocol::instance::{BuildPolicy, DataflowFailure};
@@ -21,7 +22,7 @@ use storage::WorkerShare;
 impl ComputeWorker {
     pub(super) fn command(&mut self, routed: &RoutedCommand) {
         let numbered = &routed.numbered;
-        if numbered.epoch < self.epoch && !fault_injection::is("h9") {
+        if numbered.epoch < self.epoch && !Bug::ObeysOlderLeader.is_active() {
             tracing::debug!(epoch = ?numbered.epoch, current = ?self.epoch, "command of an older epoch refused");
             return;
         }
@@ -142,7 +143,7 @@ impl ComputeWorker {
         let (snapshots, mut failure) = match &routed.snapshots {
             Ok(snapshots) => (snapshots, None),
             // The other processes may build it, and timely's channels must have the same numbers.
-            Err(error) if self.peers.is_some() && !fault_injection::is("h58") => (
+            Err(error) if self.peers.is_some() && !Bug::SkipsBuildWithoutInput.is_active() => (
                 &Snapshots::new(),
                 Some(on_this_node(error.clone(), &self.shared)),
             ),
@@ -329,7 +330,7 @@ impl ComputeWorker {
         for running in self.retired.extract_if(.., is_unused) {
             // Another process may still answer from it, and must not see these inputs close. This
             // sends no progress, so the frontiers there just stop.
-            if self.peers.is_some() && !fault_injection::is("h57") {
+            if self.peers.is_some() && !Bug::DropClosesInputsEarly.is_active() {
                 self.timely.drop_dataflow(running.dataflow);
             }
         }

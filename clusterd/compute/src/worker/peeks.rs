@@ -9,6 +9,7 @@ use crate::peek::PeekTask;
 use crate::published::PublishedTrace;
 use crate::snapshot::WorkerBatches;
 use crate::trace::batches_of;
+use fault_injection::Bug;
 use protocol::compute::{Epoch, PeekId, Refusal};
 use repr::GlobalId;
 use std::collections::BTreeMap;
@@ -136,7 +137,7 @@ impl ComputeWorker {
             return task.refuse(Refusal::StaleEpoch);
         }
         let early = peek.epoch > self.epoch || peek.after > self.processed;
-        if early && !fault_injection::is("h34") {
+        if early && !Bug::PeekOvertakesCommand.is_active() {
             if self.peeks.early.len() >= self.peeks.waiting_max {
                 return task.refuse(Refusal::Busy);
             }
@@ -146,7 +147,7 @@ impl ComputeWorker {
         let id = peek.export;
         match self.traces.get_mut(id) {
             None => task.refuse(Refusal::UnknownId),
-            Some(managed) if peek.ts < managed.since && !fault_injection::is("h7s") => {
+            Some(managed) if peek.ts < managed.since && !Bug::PeekIgnoresSince.is_active() => {
                 task.refuse(Refusal::HoldLost)
             }
             Some(_) if self.peeks.count >= self.peeks.waiting_max => task.refuse(Refusal::Busy),
@@ -166,7 +167,7 @@ impl ComputeWorker {
         let since = managed.since;
         let ready: Vec<PeekTask> = tasks
             .extract_if(.., |task| {
-                upper.is_none_or(|upper| task.peek.ts < upper) || fault_injection::is("h6")
+                upper.is_none_or(|upper| task.peek.ts < upper) || Bug::PeekBeforeUpper.is_active()
             })
             .collect();
         if tasks.is_empty() {
@@ -177,7 +178,7 @@ impl ComputeWorker {
         }
         // The time of an accepted peek is protected from compaction.
         assert!(
-            ready.iter().all(|task| since <= task.peek.ts) || fault_injection::is("h7s"),
+            ready.iter().all(|task| since <= task.peek.ts) || Bug::PeekIgnoresSince.is_active(),
             "an accepted peek's time is held"
         );
         let trace = &mut managed.trace;

@@ -26,6 +26,7 @@ use super::last::is_complete;
 use super::{ComputeWorker, Running, WorkerShared};
 use crate::broadcast::Broadcast;
 use crate::data::types::T;
+use fault_injection::Bug;
 use host::Instant;
 use protocol::instance::DataflowFailure;
 use repr::{GlobalId, SqlError};
@@ -132,7 +133,7 @@ impl Peers {
 
     /// Has all workers advance the dataflow's inputs to this time.
     pub fn needs(&mut self, running: &Running, time: T) {
-        if !fault_injection::is("h59") {
+        if !Bug::InputNeedsUntold.is_active() {
             self.send(running, Event::Needs(time));
         }
     }

@@ -8,6 +8,7 @@ use crate::network::Halt;
 use crate::operator::import::ImportPort;
 use crate::operator::source::SourcePort;
 use crate::pace::is_piece_spent;
+use fault_injection::Bug;
 use plan::lir::ExportKind;
 use repr::{Diff, GlobalId, Row, RowRef, ShardId, SqlError};
 use std::collections::{BTreeSet, VecDeque};
@@ -305,7 +306,7 @@ impl ComputeWorker {
         let lower = self.upper.get();
         for write in &changes.writes {
             if let Some(frontier) = write.lost_before
-                && !fault_injection::is("h36")
+                && !Bug::SkippedHistoryCountsAsKnown.is_active()
             {
                 self.lose_history(write.shard, frontier);
             }

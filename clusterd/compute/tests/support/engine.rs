@@ -5,6 +5,7 @@
 pub mod peers;
 
 use compute::*;
+use fault_injection::Bug;
 use plan::{Dataflow, Mfp};
 use protocol::compute::*;
 use repr::{Diff, GlobalId, Row, RowRef, ShardId, SqlError, Timestamp};
@@ -25,7 +26,7 @@ pub struct Answer(mpsc::Receiver<PeekResponse>);
 impl Answer {
     pub fn recv(&self) -> Result<PeekResponse, mpsc::RecvTimeoutError> {
         // This bug is a read that waits for ever.
-        self.0.recv_timeout(if fault_injection::is("h59") {
+        self.0.recv_timeout(if Bug::InputNeedsUntold.is_active() {
             Duration::from_secs(3)
         } else {
             ANSWERS_WITHIN

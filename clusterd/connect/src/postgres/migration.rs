@@ -16,6 +16,7 @@
 use std::collections::BTreeSet;
 
 use catalog::source::tracking::{InitialValue, PostgresTracking, TrackedColumn};
+use fault_injection::Bug;
 use repr::SqlType;
 
 use super::inspect::{FoundColumn, FoundTable};
@@ -340,7 +341,7 @@ impl Table {
         new.stops_at_new_columns &= old.stops_at_new_columns;
         new.copy_gives_way = old.copy_gives_way;
         new.retired.clone_from(&old.retired);
-        let is_rewritten = old.file != new.file && !fault_injection::is("h151");
+        let is_rewritten = old.file != new.file && !Bug::KeepsRewrittenValues.is_active();
         let is_gone = |number: i16| found.columns.iter().all(|of| of.number != number);
         let (mut drops, mut renames) = (false, false);
         for (number, name) in old.ignored.iter().filter(|of| !new.ignored.contains(of)) {
@@ -408,7 +409,7 @@ impl Table {
             Err("it was published anew")
         } else if next.key != self.key {
             Err("its key has other columns")
-        } else if known.len() < old.partitions.len() && !fault_injection::is("h152") {
+        } else if known.len() < old.partitions.len() && !Bug::KeepsDroppedPartition.is_active() {
             Err("a partition was detached, dropped or rewritten")
         } else if new.iter().any(|(_, began_empty)| !began_empty) {
             Err("a partition was attached")

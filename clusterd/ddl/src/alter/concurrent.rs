@@ -9,6 +9,7 @@ use super::checks::{self, RowChecks};
 use executor::transaction::catalog_ops::show_ops;
 use executor::transaction::claims::relation_lock;
 use executor::transaction::locks::{check_definitions, lock_timeout, lock_within, release_unused};
+use fault_injection::Bug;
 use host::{BoxFuture, block_in_place};
 use repr::SqlError;
 use repr::error::Result;
@@ -63,7 +64,7 @@ pub(super) async fn check_in_passes(
         }
         attempt.txn.set_read_point(point.clone());
         attempt.txn.forget_scratch();
-        if is_locked && fault_injection::is("h78") {
+        if is_locked && Bug::UniqueIndexSkipsLastPass.is_active() {
             return Ok(point);
         }
         show_ops(attempt.context, attempt.txn, ops, &point)?;

@@ -6,6 +6,7 @@
 
 use crate::prepare::block_in_place_if;
 use crate::query::read_rows;
+use fault_injection::Bug;
 use optimizer::optimize::bind_block;
 use plan::mfp::MfpScratch;
 use planner::plans::CheckedRows;
@@ -81,7 +82,9 @@ async fn first_violation(
         };
         return Ok(block_in_place_if(rows.len() > SMALL_ROWS, find)?);
     }
-    let unchecked = fault_injection::is("h132").then(|| attempt.txn.reads_mut().open_scope());
+    let unchecked = Bug::PolicyReadsUnchecked
+        .is_active()
+        .then(|| attempt.txn.reads_mut().open_scope());
     attempt.txn.set_computed_rows(CHECKED_ROWS, rows);
     let violations = read_rows(attempt, &check.violations, params, point, None).await;
     attempt.txn.forget_computed_rows(CHECKED_ROWS);

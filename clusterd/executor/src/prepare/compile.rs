@@ -2,6 +2,7 @@
 //! repeatedly.
 
 use catalog::Catalog;
+use fault_injection::Bug;
 use optimizer::optimize::{
     CatalogOracle, Definitions, Execution, SelectExec, SelectOptions, SelectPath, optimize_select,
     select_size,
@@ -116,7 +117,7 @@ impl Definitions for ViewDefinitions<'_> {
             .current_user
             .map(|name| Authorizer::of(catalog, name))
             .transpose()?;
-        let role = role.filter(|_| !fault_injection::is("h131"));
+        let role = role.filter(|_| !Bug::InlinedViewLosesPolicies.is_active());
         self.plan(catalog, id, sql, role.map(|guard| guard.role_id()))
     }
 

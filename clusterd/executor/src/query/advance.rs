@@ -9,6 +9,7 @@
 use super::plan_read::PlanRead;
 use super::{ANY_ANSWER, finish};
 use crate::transaction::refresh::{RefreshError, keeps_definitions, refresh};
+use fault_injection::Bug;
 use repr::Row;
 use repr::SqlError;
 use session::Attempt;
@@ -85,7 +86,7 @@ async fn repeat(
 }
 
 fn is_same_answer(query: &RepeatableQuery, answer: &[Row]) -> bool {
-    if fault_injection::is("h72") {
+    if Bug::RepeatComparesOnlyCount.is_active() {
         return answer.len() == query.answer.len();
     }
     let (mut first, mut answer) = (Vec::from_iter(&query.answer), Vec::from_iter(answer));

@@ -19,6 +19,7 @@ use super::run::{INLINE_ROWS, QueryRun};
 use super::view::TableView;
 use super::{ANY_ANSWER, Budget, SpillScope};
 use batch_executor::{Answer, OutputSpec, PathChoice, RowStream, Spill};
+use fault_injection::Bug;
 use optimizer::optimize::{Execution, QueryInputs};
 use plan::memory::{Pool, Reservation};
 use plan::scalar::EvalCtx;
@@ -83,7 +84,7 @@ pub(super) fn open(
         return Some(Answer::Memory(first));
     }
     let mut snapshot_memory = None;
-    if !fault_injection::is("h92m") {
+    if !Bug::IdleCursorUncounted.is_active() {
         attempt
             .memory
             .hold(&mut snapshot_memory, snapshot_bytes)
@@ -91,7 +92,7 @@ pub(super) fn open(
     }
     let page = PageRows::new(Answer::Memory(first), finishing, attempt.memory).ok();
     let page = page.filter(|page| page.bytes <= page_bytes_max(attempt.memory))?;
-    if !fault_injection::is("h92r") {
+    if !Bug::OnlyFirstPageChecked.is_active() {
         run.visits.inspect(|visits| visits.note_unfinished());
     }
     let query = SuspendedQuery {
@@ -207,7 +208,7 @@ struct SuspendedQuery {
 impl SuspendedQuery {
     /// The next page, and the query unless that page has all rows.
     fn next_page(mut self, last: &PageRows) -> Result<(PageRows, Option<SuspendedQuery>)> {
-        if fault_injection::is("h92w") {
+        if Bug::PageSeesLaterWrites.is_active() {
             self.view.state = self.adapter.env.storage().view();
             self.view.ts = self.view.state.last_ts();
         }
@@ -295,11 +296,11 @@ impl SentRows {
         let Some(copies) = copies.flatten().filter(|of| of.unseen > 0) else {
             return false;
         };
-        if !fault_injection::is("h92d") {
+        if !Bug::PageDropsCopies.is_active() {
             copies.unseen -= 1;
             self.unseen -= 1;
         }
-        !fault_injection::is("h92")
+        !Bug::PageRepeatsRows.is_active()
     }
 
     fn add(&mut self, row: &Row, pool: &Arc<Pool>) -> Result<()> {

@@ -16,6 +16,7 @@ use crate::transaction::durable_locks::{LockReply, identity, refused, request_lo
 use crate::transaction::locks::{self, lock_or_retry, lock_relations};
 use catalog::ItemKind;
 use catalog::lock_mode::RowLockMode;
+use fault_injection::Bug;
 use optimizer::optimize::SelectExec;
 use plan::Finishing;
 use planner::statement::{LockWait, LockedKey, LockedRows, LockedTable};
@@ -389,7 +390,7 @@ fn manager_locks<'t>(
         };
         let Some(table) = state
             .shard(shard)
-            .filter(|table| table.key_spaces().len() > 1 && !fault_injection::is("h74"))
+            .filter(|table| table.key_spaces().len() > 1 && !Bug::LocksOnlyOneKey.is_active())
         else {
             continue;
         };

@@ -3,6 +3,7 @@
 use super::index_reads::IndexReads;
 use super::is_definition;
 use crate::prepare::compile::ViewDefinitions;
+use fault_injection::Bug;
 use optimizer::optimize::{BoundPath, CatalogOracle, SelectExec};
 use repr::{Feature, ShardId};
 use session::adapter::read_point::ReadPoint;
@@ -33,7 +34,7 @@ pub(super) fn remember_reads(
                 .cloned()
                 .for_each(|key| txn.read(Read::Key { shard, space, key }));
         }
-        _ if fault_injection::is("h31v") && !exec.arrangements().is_empty() => {}
+        _ if Bug::ViewReadsUnchecked.is_active() && !exec.arrangements().is_empty() => {}
         BoundPath::Constant { .. }
         | BoundPath::Interpret { .. }
         | BoundPath::Peek { .. }

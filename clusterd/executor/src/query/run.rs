@@ -12,6 +12,7 @@ use super::view::TableView;
 use super::{Budget, cursor};
 use batch_executor::{Answer, OutputSpec};
 use catalog::Catalog;
+use fault_injection::Bug;
 use optimizer::optimize::{Execution, QueryInputs};
 use plan::mir::Id;
 use plan::{Mir, eval};
@@ -60,7 +61,7 @@ impl QueryRun<'_> {
         }
         for _ in 0..FETCHES_MAX {
             let rows = self.attempt(attempt, &arranged, &mut is_inline);
-            if rows.is_ok() && !fault_injection::is("h91") {
+            if rows.is_ok() && !Bug::UnreadViewHidesError.is_active() {
                 arranged.ask_unread(self.inputs, self.mir);
             }
             if !arranged.has_pending() {

@@ -3,6 +3,7 @@
 use super::index_reads::IndexReads;
 use super::run::INLINE_ROWS;
 use batch_executor::{Next, OpenIndex, OpenedIndex, RowSink, Search, Span, feed};
+use fault_injection::Bug;
 use repr::error::Result;
 use repr::{ColumnType, Row, RowRef, SqlError, Timestamp};
 use session::registry::CancelHandle;
@@ -160,7 +161,7 @@ impl OpenIndex for TableIndexReader<'_> {
     fn find(&self, key: RowRef<'_>, sink: RowSink<'_>) -> Result<Next> {
         let is_empty = || self.count(&Span::equal(key.to_row())) == Ok(0);
         if let Some(visits) = self.visits()
-            && !(fault_injection::is("h31e") && is_empty())
+            && !(Bug::EmptyLookupUnchecked.is_active() && is_empty())
         {
             visits.note_key(self.shard.id(), &self.columns, key);
         }

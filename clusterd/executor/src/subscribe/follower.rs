@@ -20,6 +20,7 @@ use crate::prepare::block_in_place_if;
 use crate::query::recorded::{RecordedQuery, RecordedRows, WorkLimit};
 use crate::query::view::TableView;
 use batch_executor::{KeyRange, ReadSet, filtered_ranges, is_out_of_work, out_of_work};
+use fault_injection::Bug;
 use host::BoxFuture;
 use optimizer::optimize::{QueryInputs, bind_mir};
 use plan::Mir;
@@ -306,7 +307,7 @@ impl Follower {
             .enumerate()
             .filter(|(_, hits)| !hits.is_empty());
         let (input, hits) = changed.next().unwrap_or_default();
-        let is_only_input = changed.next().is_none() || fault_injection::is("h121d");
+        let is_only_input = changed.next().is_none() || Bug::DeltaOverTwoInputs.is_active();
         let rows = hits.into_iter().map(|(_, row, diff)| (row, diff)).collect();
         if self.has_dataflow {
             return self.finish(
@@ -603,7 +604,7 @@ impl Follower {
         &self,
         mut rows: Rows,
     ) -> Result<(Rows, Option<Reservation>), Interruption> {
-        if !fault_injection::is("h122") {
+        if !Bug::ChangesUnconsolidated.is_active() {
             block_in_place_if(rows.len() > INLINE_SORT_ROWS, || {
                 plan::eval::consolidate(&mut rows)
             })?;
@@ -634,7 +635,7 @@ fn bytes_of(rows: &Rows) -> usize {
 pub(super) fn sharing_key(plan: &SharedPlan, params: &[(Row, SqlType)]) -> Digest {
     digest(&(
         plan.digest,
-        if fault_injection::is("h125") {
+        if Bug::SharedRunIgnoresParameters.is_active() {
             &[]
         } else {
             params

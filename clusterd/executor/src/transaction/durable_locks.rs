@@ -9,6 +9,7 @@
 use crate::transaction::locks::{self, lock_timeout};
 use crate::transaction::rejection;
 use crate::transaction::scratch::empty_txn;
+use fault_injection::Bug;
 use node::outcome::last_attempt;
 use repr::error::Result;
 use repr::{SqlError, SqlState};
@@ -87,7 +88,9 @@ async fn change_locks(
 /// An entry about locks has no effect on the client's data, so its unknown outcome is not that of a
 /// commit. Locks that it may have taken are released before the next statement.
 fn not_a_commit(error: SqlError) -> SqlError {
-    if error.sqlstate != SqlState::TRANSACTION_RESOLUTION_UNKNOWN || fault_injection::is("h79") {
+    if error.sqlstate != SqlState::TRANSACTION_RESOLUTION_UNKNOWN
+        || Bug::UnknownLockAsCommit.is_active()
+    {
         return error;
     }
     SqlError::new(

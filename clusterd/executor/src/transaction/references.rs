@@ -8,6 +8,7 @@ use crate::transaction::rejection::{self, values_text};
 use crate::transaction::scratch::show_writes;
 use catalog::ItemKind;
 use catalog::rules::ForeignKey;
+use fault_injection::Bug;
 use repr::error::Result;
 use repr::{GlobalId, Notice, Row, SqlError, SqlState, Timestamp};
 use session::Attempt;
@@ -322,7 +323,7 @@ fn missing_parent(
     link: &Link<'_>,
     key: &Row,
 ) -> SqlError {
-    if !txn.is_read_committed() && !fault_injection::is("h70") {
+    if !txn.is_read_committed() && !Bug::FailedReadsUnchecked.is_active() {
         let (shard, space) = link.key_space();
         txn.read(Read::Key {
             shard,
@@ -342,7 +343,7 @@ fn remaining_child(
     key: &Row,
     row: &Row,
 ) -> SqlError {
-    if !fault_injection::is("h70") {
+    if !Bug::FailedReadsUnchecked.is_active() {
         actions::read_children(txn, link, [row]);
     }
     dangling(context, link, key, Side::Removed)

@@ -8,6 +8,7 @@
 
 use catalog::item::keys_of;
 use catalog::{Catalog, Item};
+use fault_injection::Bug;
 use repr::error::Result;
 use repr::{GlobalId, SqlError};
 use session::Attempt;
@@ -88,7 +89,7 @@ fn move_to(attempt: &mut Attempt<'_>, mut new: ReadPoint) -> Result<(), RefreshE
     if let Some(check) = changed {
         return Err(RefreshError::Read(check));
     }
-    if fault_injection::is("h55") {
+    if Bug::WaiterKeepsSnapshot.is_active() {
         new.state = Arc::clone(&old.state);
     }
     txn.move_to(new, keeps_catalog)

@@ -1,6 +1,7 @@
 //! The snapshot at which a session plans and reads.
 
 use crate::transaction::refresh::refresh_if_read_committed;
+use fault_injection::Bug;
 use repr::error::Result;
 use repr::{Notice, SqlError, SqlState};
 use session::Attempt;
@@ -107,7 +108,7 @@ pub(crate) async fn planning_point(
     }
     match attempt.txn.read_point() {
         Some(point) => Ok(point.clone()),
-        None if !needs_read_point(statement) || fault_injection::is("h33") => {
+        None if !needs_read_point(statement) || Bug::PlansWithStaleCatalog.is_active() => {
             Ok(latest_state(attempt.adapter))
         }
         None => barrier_point(attempt).await,

@@ -26,6 +26,7 @@ use executor::prepare::authorize::AuthorizationPhase;
 use executor::prepare::settings::complete_params;
 use executor::prepare::{self, Sources, current_plan};
 use executor::query::{rows_before_calls, select_rows};
+use fault_injection::Bug;
 use session::Attempt;
 use session::transaction::reads::Read;
 
@@ -419,7 +420,7 @@ async fn step_again(
         Answer::OfRows => {
             let used = rows_used(&old.compiled, &step.catalog).map(|used| made.renumber(used));
             let same = used == rows_used(&again.compiled, &catalog) && same_columns(old, &again);
-            same || fault_injection::is("h12b")
+            same || Bug::DdlIgnoresNewerCatalog.is_active()
         }
         Answer::OfCatalog { params, hash } => {
             let Compiled::Select(select) = &again.compiled else {

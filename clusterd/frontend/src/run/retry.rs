@@ -9,6 +9,7 @@ use executor::query::advance::advance;
 use executor::transaction::conflict;
 use executor::transaction::durable_locks::wait_in_log;
 use executor::transaction::locks::{self, close_gates, step_aside};
+use fault_injection::Bug;
 use repr::ShardId;
 use repr::error::Result;
 use session::Attempt;
@@ -62,7 +63,7 @@ pub(super) async fn run<W: Retryable>(session: &mut Session, mut work: W) -> Res
             Ok(output) => return Ok(output),
             Err(failure) => work.discard(session, failure)?,
         };
-        if !fault_injection::is("h73") {
+        if !Bug::DiscardedNoticesSent.is_active() {
             session.messages_mut().forget_notices(notices);
         }
         round = Box::pin(prepare(&mut session.attempt(), retry)).await?;

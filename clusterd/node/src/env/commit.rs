@@ -21,6 +21,7 @@ use crate::env::{Applied, Env, disk_full};
 use crate::outcome::unknown_outcome;
 use catalog::predicate::Predicate;
 use catalog::rules::Rule;
+use fault_injection::Bug;
 use futures::stream::{FuturesUnordered, StreamExt};
 use host::BoxFuture;
 use host::inline_polling::alone;
@@ -174,7 +175,7 @@ impl Traffic {
     /// others.
     fn go_alone(&self, txns: usize) -> Option<DirectEntry<'_>> {
         // The planted bug `h5` is meant for transactions that go through the queue.
-        if self.waiting.load(Ordering::SeqCst) > 0 || fault_injection::is("h5") {
+        if self.waiting.load(Ordering::SeqCst) > 0 || Bug::AckBeforeApply.is_active() {
             return None;
         }
         let free = self
@@ -555,7 +556,7 @@ fn early(replies: Vec<Reply>, ts: repr::Timestamp) -> Vec<Reply> {
 async fn commit(env: Arc<Env>, metrics: Metrics, entry: Entry) -> usize {
     let Entry { mut txns, replies } = entry;
     let locks = CommitLocks::take(&env, &mut txns);
-    let replies = if fault_injection::is("h5") {
+    let replies = if Bug::AckBeforeApply.is_active() {
         early(replies, env.storage().view().last_ts() + 1)
     } else {
         replies

@@ -11,6 +11,7 @@ use super::{Env, leader_full};
 use crate::outcome::unknown_outcome_after;
 use crate::raft_peers::raft_link;
 use bytes::Bytes;
+use fault_injection::Bug;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use host::BoxFuture;
@@ -252,7 +253,7 @@ impl Env {
 
     async fn try_read_index(&self) -> Attempt<()> {
         match self.leader_elsewhere()? {
-            None if fault_injection::is("h3") && self.group.has_quorum() => Ok(Ok(())),
+            None if Bug::ReadOnRecentQuorum.is_active() && self.group.has_quorum() => Ok(Ok(())),
             // The view is published before the group reports the entry as applied.
             None => match self.while_confirmed(pin!(self.group.read_index())).await {
                 None => Err(Failed::not_done(ReadError::NoQuorum)),

@@ -7,6 +7,7 @@
 //! restart the wait.
 
 use super::Env;
+use fault_injection::Bug;
 use repr::error::{ErrorKind, Result};
 use std::sync::Arc;
 use tokio::sync::{Notify, watch};
@@ -27,7 +28,8 @@ impl Outage {
     }
 
     pub fn is_ongoing(&self) -> bool {
-        *self.majority_is_silent.borrow() && (self.env.is_lost() || fault_injection::is("h83"))
+        *self.majority_is_silent.borrow()
+            && (self.env.is_lost() || Bug::StaleReadAfterOutage.is_active())
     }
 
     /// Reports that a read point has failed.
@@ -54,7 +56,7 @@ impl Outage {
             };
             match answer {
                 Err(error) if error.kind() == ErrorKind::Unreachable => {
-                    if fault_injection::is("h82") {
+                    if Bug::StaleReadDespiteMajority.is_active() {
                         break;
                     }
                     let now = clock.now();
@@ -86,7 +88,7 @@ impl Outage {
             self.majority_is_silent.send_replace(true);
             // Each call looks up the voters again.
             while !self.env.hears_majority(silence).await {}
-            if fault_injection::is("h83") {
+            if Bug::StaleReadAfterOutage.is_active() {
                 continue;
             }
             self.majority_is_silent.send_replace(false);

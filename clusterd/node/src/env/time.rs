@@ -4,6 +4,7 @@
 use super::Env;
 use super::clocks::{Errors, Reading};
 use super::steering::STEP_EVERY;
+use fault_injection::Bug;
 use repr::Timestamp;
 use state::Command;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ impl Env {
 
     /// The time that this node proposes for log entries: see [`super::steering`].
     pub fn time_us(&self) -> Timestamp {
-        if fault_injection::is("h21") {
+        if Bug::TrustsFastClock.is_active() {
             return self.host.clock.wall_us();
         }
         let last_ts = self.storage.view().last_ts();

@@ -12,6 +12,7 @@ use super::{Shared, orders};
 use crate::named;
 use controller::log::Entry;
 use controller::{Action, Config, Controller, Desired, Event, ExportFrontier, Hydration, ReadHold};
+use fault_injection::Bug;
 use host::TaskHandle;
 use host::metrics::BusyMeter;
 use parking_lot::Mutex;
@@ -333,7 +334,11 @@ impl Driver {
         let mut all = vec![];
         for (replica, times) in self.group.checkpoints() {
             if self.links.contains_key(&replica) {
-                all.extend(times.into_iter().filter(|_| !fault_injection::is("h116")));
+                all.extend(
+                    times
+                        .into_iter()
+                        .filter(|_| !Bug::ForgetsCheckpointHolds.is_active()),
+                );
             } else {
                 self.propose_checkpoints(replica, vec![]);
             }

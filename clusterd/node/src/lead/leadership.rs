@@ -11,6 +11,7 @@ use super::local_cluster::LocalCluster;
 use super::queue::{Receiver, SubscribeQueue};
 use super::{PLACED_WITHIN, PeekRequest, Rows, Shared, TransientQuery};
 use controller::{Controller, ExportFrontier, HoldTable, Hydration, Routes};
+use fault_injection::Bug;
 use parking_lot::{Mutex, RwLock};
 use plan::{Dataflow, Mfp};
 use protocol::Epoch;
@@ -121,7 +122,7 @@ impl Lead {
 
     fn is_ready(&self, version: u64) -> bool {
         let seen = *self.seen.borrow();
-        seen.ready && (seen.catalog_version >= version || fault_injection::is("h10"))
+        seen.ready && (seen.catalog_version >= version || Bug::LeaderBehindCatalog.is_active())
     }
 
     /// With REPLICATION FACTOR 0 there is nothing to wait for. An older catalog than the reader's does

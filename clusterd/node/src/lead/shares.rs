@@ -8,6 +8,7 @@ use super::remote_read::{scan_of, send_read, with_query};
 use super::{PeekRequest, Shared};
 use crate::replica::Topology;
 use compute::{PartialAnswer, ReplicaHandle};
+use fault_injection::Bug;
 use futures::StreamExt;
 use futures::future::Either;
 use futures::stream::FuturesUnordered;
@@ -60,7 +61,7 @@ pub(super) async fn peek_processes(
         && let Some(share) = asked.next().await
     {
         answer.add(share);
-        if fault_injection::is("h90p") {
+        if Bug::PeekSkipsProcesses.is_active() {
             break;
         }
     }

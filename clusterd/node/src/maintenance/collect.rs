@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::session::Gateway;
+use fault_injection::Bug;
 use parts::{PartId, Result};
 use protocol::Lane;
 use protocol::cluster::decode;
@@ -110,7 +111,7 @@ fn garbage(env: &Env, state: &State, present: &BTreeSet<PartId>) -> (Vec<PartId>
         }
         None => {
             !state.may_name(**id)
-                && (!env.files().pins().is_in_use(**id) || fault_injection::is("h63"))
+                && (!env.files().pins().is_in_use(**id) || Bug::PartDeletedInUse.is_active())
         }
     };
     present
@@ -134,7 +135,7 @@ async fn delete(env: &Env, present: &BTreeSet<PartId>) -> Result<()> {
             || node.status == NodeStatus::Removed
             || node.id == env.node()
             || state.copy_policy().absent.contains(&node.id)
-            || fault_injection::is("h63")
+            || Bug::PartDeletedInUse.is_active()
         {
             continue;
         }

@@ -7,6 +7,7 @@
 //! see. On a slow network rounds overlap, see [`node::env::pacing`].
 
 use crate::adapter::Adapter;
+use fault_injection::Bug;
 use futures::stream::{FuturesUnordered, StreamExt};
 use host::metrics::{BusyMeter, COUNT_BUCKETS, Histogram, SECONDS_BUCKETS, histogram};
 use host::{BoxFuture, Instant};
@@ -165,7 +166,7 @@ impl ReadPoints {
         let timer = self.round_seconds.start_timer();
         let answer = self.ask(kept).await;
         timer.observe_duration();
-        if fault_injection::is("h2") {
+        if Bug::ReadJoinsRunningRound.is_active() {
             members.append(&mut *self.waiting.lock());
         }
         for member in members {
@@ -175,7 +176,7 @@ impl ReadPoints {
     }
 
     async fn ask(&self, kept: &StaleReadPoint) -> Result<ReadPoint> {
-        if fault_injection::is("h4")
+        if Bug::ReusedReadPoint.is_active()
             && let Some((until_us, point)) = &*kept.0.lock()
             && self.env.wall_us() < *until_us
         {
@@ -188,7 +189,7 @@ impl ReadPoints {
         *confirmed_at = Some(began).max(*confirmed_at);
         drop(confirmed_at);
         let point = ReadPoint::latest(&self.env, true);
-        if fault_injection::is("h4") {
+        if Bug::ReusedReadPoint.is_active() {
             *kept.0.lock() = Some((self.env.wall_us() + 50_000, point.clone()));
         }
         Ok(point)

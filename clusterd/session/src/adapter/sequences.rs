@@ -20,6 +20,7 @@ pub use restarts::RestartGuard;
 
 use bytes::Bytes;
 use catalog::{Catalog, Sequence, SequencePosition};
+use fault_injection::Bug;
 use host::{BoxFuture, Host, Instant};
 use mesh::{Refusal, Request, Transport};
 use node::env::Env;
@@ -248,7 +249,7 @@ impl Sequences {
         let mut held = held.lock();
         held.forget_before(value.set_at);
         if is_ordered(view.catalog(), id)
-            && !fault_injection::is("h81")
+            && !Bug::DrawFromOutdatedRange.is_active()
             && let Err(request) = held.forget_overtaken(value)
         {
             return NumbersReply::Soon(request);

@@ -10,6 +10,7 @@ use crate::registry::CancelHandle;
 use crate::rights::Admission;
 use crate::statement::scan::TableScan;
 use crate::task::OwnedTask;
+use fault_injection::Bug;
 use futures::FutureExt;
 use node::lead::{LeaderError, SubscribeReceiver};
 use parking_lot::Mutex;
@@ -277,7 +278,7 @@ impl Subscription {
         if let Some(producer) = self
             .producer
             .as_ref()
-            .filter(|_| !fault_injection::is("h126"))
+            .filter(|_| !Bug::QueuedChangesSkipRights.is_active())
         {
             producer
                 .admission

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use fault_injection::Bug;
 use host::{DiskFile, OpenMode};
 use parts::{Checksum, NewFile, Part, PartId, Result};
 use repr::{SqlError, SqlState};
@@ -87,7 +88,7 @@ impl TemporaryFile {
             .map_err(failed)?;
         self.is_renamed = true;
         files.forget_file(self.id);
-        if fault_injection::is("h60") {
+        if Bug::PartNameUnsynced.is_active() {
             return Ok(());
         }
         files.host.disk.sync_dir(&files.dir).map_err(failed)

@@ -16,6 +16,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
+use fault_injection::Bug;
 use host::metrics::{IntCounter, counter};
 use parts::{Block, Caching, Extent, NewFile, Part, PartId, Result, Sizes, Store};
 use repr::{NodeId, ReplicaId, SqlError, SqlState};
@@ -76,7 +77,7 @@ impl ViewFiles {
         let kept = || manifests.values().flat_map(|manifest| manifest.parts());
         files
             .pins
-            .watch(kept().filter(|_| !fault_injection::is("h115")));
+            .watch(kept().filter(|_| !Bug::DeletesNamedViewFiles.is_active()));
         let sizes: BTreeMap<_, _> = kept().map(|part| (part.id, part.bytes)).collect();
         for id in files.names()?.iter().filter_map(|name| PartId::parse(name)) {
             if !sizes.contains_key(&id) {

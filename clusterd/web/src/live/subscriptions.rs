@@ -13,6 +13,7 @@ use crate::{check_texts, parameter, values};
 use bytes::Bytes;
 use executor::subscribe::live::{FIRST_ROWS_BYTES_MAX, LivePlans, LiveQuery, Started};
 use executor::subscribe::{Interruption, Subscriber};
+use fault_injection::Bug;
 use futures::FutureExt;
 use planner::plans::ResumeToken;
 use repr::error::Result;
@@ -182,7 +183,7 @@ impl Subscriptions {
             )));
         }
         let adapter = self.session.adapter();
-        let point = if fault_injection::is("h124") {
+        let point = if Bug::SyncWithoutReadPoint.is_active() {
             latest_state(adapter)
         } else {
             adapter.read_points.join().await?
@@ -307,7 +308,7 @@ impl Subscriptions {
                 }
             }
         }
-        let advanced = if fault_injection::is("h123")
+        let advanced = if Bug::ProgressPassesRefresh.is_active()
             && self
                 .running
                 .iter()

@@ -2,6 +2,7 @@
 
 use super::values::ValueSet;
 use crate::expressions::{as_call, is_constant, peeled, reads_only};
+use fault_injection::Bug;
 use plan::scalar::ScalarExpr;
 use plan::scalar::eval::EvalCtx;
 use plan::scalar::widening::Widening;
@@ -219,7 +220,7 @@ impl<'k> KeyPart<'k> {
             return (is_trimmed || self.is(side)).then(|| exactly(comparison(name, value)?))?;
         };
         let text = text.trim_end_matches(' ');
-        if is_trimmed || self.is(side) && fault_injection::is("h90c") {
+        if is_trimmed || self.is(side) && Bug::SpansIgnorePadding.is_active() {
             return exactly(comparison(name, Datum::String(text))?);
         }
         if !self.is(side) {

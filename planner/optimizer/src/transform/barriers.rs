@@ -22,6 +22,7 @@
 //!   undoes neither.
 
 use crate::mir_mfp::below_block;
+use fault_injection::Bug;
 use plan::mir::Id;
 use plan::{Func, Mir, ScalarExpr};
 use planner::mir::{expr, visit_scalars};
@@ -29,7 +30,8 @@ use repr::SqlType;
 
 /// Whether a predicate may be evaluated for hidden rows.
 pub(crate) fn may_cross(predicate: &ScalarExpr) -> bool {
-    !expr::can_error(predicate) && !uses_session(predicate) || fault_injection::is("h130")
+    !expr::can_error(predicate) && !uses_session(predicate)
+        || Bug::FalliblePredicateCrossesBarrier.is_active()
 }
 
 pub fn barriers(mir: &mut Mir) {

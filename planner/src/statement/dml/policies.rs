@@ -23,6 +23,7 @@ use crate::query::{QueryContext, stored_hir};
 use crate::scope::Scope;
 use catalog::security::PolicyClause::{self, Using, WithCheck};
 use catalog::security::PolicyCommand::{self, Delete, Insert, Select, Update};
+use fault_injection::Bug;
 use repr::{Datum, SqlError, SqlState, SqlType};
 
 pub(super) struct TargetPolicies<'a> {
@@ -48,7 +49,7 @@ impl<'a> TargetPolicies<'a> {
             policies: RelationPolicies::of(planner, item, view),
             rows,
             scope,
-            is_read: is_target_read(planner) && !fault_injection::is("h131r"),
+            is_read: is_target_read(planner) && !Bug::WriteIgnoresSelectPolicies.is_active(),
         })
     }
 
@@ -110,7 +111,7 @@ impl<'a> TargetPolicies<'a> {
         if has(MergeKind::Delete) {
             checks.extend(self.check(CheckedRows::Deleted, &[Using(Delete)], "target")?);
         }
-        if fault_injection::is("h131m") {
+        if Bug::MergeIgnoresPolicies.is_active() {
             checks.clear();
         }
         if has(MergeKind::Insert) {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use fault_injection::Bug;
 use repr::{ShardId, Timestamp};
 use table_engine::shard::{Batch as Updates, Layout};
 
@@ -233,13 +234,13 @@ impl State {
     fn batch(&mut self, batch: &Batch, effects: &mut Effects) -> Vec<Outcome> {
         let ts = self.next_ts(batch.wall_us);
         effects.ts = Some(ts);
-        let mut outcomes: Vec<Outcome> = if fault_injection::is("h20") {
+        let mut outcomes: Vec<Outcome> = if Bug::UnorderedEntry.is_active() {
             self.in_hash_order(batch, ts, effects)
         } else {
             let outcomes = batch.txns.iter().map(|txn| self.txn(txn, ts, effects));
             outcomes.collect()
         };
-        if fault_injection::is("h32")
+        if Bug::EntrySharesFirstOutcome.is_active()
             && let Some(first) = outcomes.first().cloned()
         {
             outcomes.fill(first);

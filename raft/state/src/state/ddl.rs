@@ -1,6 +1,7 @@
 //! Catalog operations. If one of them is refused, the caller undoes all.
 
 use catalog::security::RelationSecurity;
+use fault_injection::Bug;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -637,7 +638,7 @@ impl State {
             .cluster_incarnation(&self.catalog, plan.cluster)
             .ok_or(Outcome::CatalogMoved)?;
         plan.as_of = ts;
-        if !fault_injection::is("h8") {
+        if !Bug::DataflowWithoutHolds.is_active() {
             self.holds.take(plan, incarnation, ts);
         }
         Ok(item)

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use catalog::session::Gateway;
+use fault_injection::Bug;
 use parts::{Part, Run, Store, Sums};
 use repr::{Feature, ShardId};
 use table_engine::shard::{Forest, Shard, StoreHandle, TreeKey};
@@ -301,7 +302,7 @@ impl State {
             .map(|run| run.0.iter().map(&mut intern).collect())
             .collect();
         if new.iter().map(Run::sums).sum::<Sums>() != old.iter().map(Run::sums).sum()
-            && !fault_injection::is("h62")
+            && !Bug::MergeLosesRow.is_active()
         {
             return Err(other_content());
         }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use fault_injection::Bug;
 use repr::NodeId;
 
 use crate::command::{Outcome, Token};
@@ -57,7 +58,7 @@ impl Sessions {
     }
 
     pub(super) fn admit(&self, token: &Token) -> Admission {
-        if fault_injection::is("h13") {
+        if Bug::TokenRunsTwice.is_active() {
             return Admission::New;
         }
         if self.is_over(token.session.gateway) || self.ended.at.contains_key(&token.session) {
@@ -88,7 +89,7 @@ impl Sessions {
         if self.last(&session).is_some() {
             Arc::make_mut(self.bucket_mut(&session)).remove(&session);
         }
-        if fault_injection::is("h38") {
+        if Bug::ForgetsEndedSession.is_active() {
             return;
         }
         let ended = Arc::make_mut(&mut self.ended);

@@ -33,6 +33,7 @@ use catalog::size::ClusterSize;
 use catalog::temporary::Temporary;
 use catalog::types::UserType;
 use catalog::{Catalog, Item, Items, Retention, Subject};
+use fault_injection::Bug;
 use imbl::OrdMap;
 use repr::{ClusterId, Diff, Feature, GlobalId, Level, NodeId, Row, ShardId, Timestamp};
 use rows::RowsFrame;
@@ -336,7 +337,7 @@ impl State {
         let sessions: Vec<_> = self
             .sessions
             .live()
-            .filter(|_| !fault_injection::is("h17"))
+            .filter(|_| !Bug::SnapshotLacksOutcomes.is_active())
             .map(|(session, last)| (*session, last.seq, last.outcome.clone()))
             .collect();
         for part in sessions.chunks(FRAME_SESSIONS) {

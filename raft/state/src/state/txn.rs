@@ -7,6 +7,7 @@ use super::locks::TableChanges;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use fault_injection::Bug;
 use repr::{Diff, Feature, Level, RowRef, ShardId, Timestamp};
 use table_engine::shard::ROW_OVERHEAD_BYTES;
 use table_engine::shard::{BATCH_BYTES_MAX, Batch, Entry, KeyList, Shard, consolidate, row_hash};
@@ -141,7 +142,7 @@ impl State {
         effects: &mut Effects,
     ) -> Result<(), Outcome> {
         self.check_schema(txn)?;
-        if !fault_injection::is("h22") {
+        if !Bug::ReadsUnchecked.is_active() {
             txn.checks
                 .iter()
                 .try_for_each(|check| self.check_in_memory(check))?;
@@ -206,7 +207,7 @@ impl State {
                 .item(*id)
                 .is_some_and(|item| item.version == *version)
         };
-        if txn.schema.iter().all(same) || fault_injection::is("h12") {
+        if txn.schema.iter().all(same) || Bug::WriteIgnoresDefinitions.is_active() {
             Ok(())
         } else {
             Err(Outcome::CatalogMoved)
@@ -263,7 +264,8 @@ impl State {
                 }
             }
             Check::ShardUnchanged { shard, since } => self.check_shard(*shard, |read| {
-                read.last_write() <= *since || fault_injection::is("h31") && only_grew(read, *since)
+                read.last_write() <= *since
+                    || Bug::ScanMissesNewRows.is_active() && only_grew(read, *since)
             }),
             Check::KeyUnchanged {
                 shard,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use catalog::predicate::Predicate;
+use fault_injection::Bug;
 use repr::{RowRef, Timestamp};
 
 use super::{Batch, Cursor, Entry, Shard, consolidate};
@@ -25,7 +26,7 @@ impl Shard {
             if seen == rows_max {
                 return self.any_changed_row(since, rows_max, matches);
             }
-            if matches(entry.row) && !(entry.diff > 0 && fault_injection::is("h31r")) {
+            if matches(entry.row) && !(entry.diff > 0 && Bug::RangeMissesPhantom.is_active()) {
                 found.push(entry);
             }
         }

@@ -10,6 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use catalog::session::Session;
+use fault_injection::Bug;
 use parts::{Part, Store, Sums};
 use repr::{SqlError, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -111,7 +112,7 @@ impl Shard {
     pub fn horizon(&self) -> Timestamp {
         self.stored
             .as_ref()
-            .filter(|_| !fault_injection::is("h61"))
+            .filter(|_| !Bug::ProofOutlivesFlush.is_active())
             .map_or(0, |stored| stored.header.horizon)
     }
 

@@ -15,6 +15,7 @@
 //!
 //! A value with too many parts has only the term [`OVERSIZED`], which every search reads.
 
+use fault_injection::Bug;
 use repr::json::JsonValue;
 use repr::{ArrayRef, Datum, JsonbRef};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -77,7 +78,7 @@ impl Search<'_> {
                         break;
                     }
                 }
-                if rarest.is_none() && fault_injection::is("h90g") {
+                if rarest.is_none() && Bug::GinMissesEmptyObject.is_active() {
                     return Ok(Some(vec![OVERSIZED]));
                 }
                 return Ok(rarest.map(|(_, term)| vec![OVERSIZED, term]));

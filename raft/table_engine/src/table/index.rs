@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
+use fault_injection::Bug;
 use parts::{KeyRange, Result, Scan};
 use repr::{Datum, Diff, RowPacker, RowRef, SqlError, Timestamp};
 
@@ -129,7 +130,7 @@ impl IndexReader {
     /// Whether the index's expressions fail for a row, which then has no place in the order.
     pub fn has_failed_rows(&self) -> Result<bool> {
         match &self.0 {
-            _ if fault_injection::is("h93") => Ok(false),
+            _ if Bug::ReadsFailedIndex.is_active() => Ok(false),
             Source::Memory(ordered) => Ok(ordered.has_failed_rows()),
             Source::Parts(index) => {
                 let TreeIndex { tree, ts, .. } = &**index;

@@ -17,6 +17,7 @@ use crate::data::packed::Entry;
 use crate::data::rows::PrefixedBytes;
 use crate::data::types::WideDiff;
 use crate::operator::sorted_rows::SortedRows;
+use fault_injection::Bug;
 use repr::{Row, RowRef};
 
 /// Rows kept beyond those that are needed, so that few deletions read the trace.
@@ -65,7 +66,7 @@ impl Head {
             }
             self.rows.pop()
         };
-        self.bound = bound.filter(|_| !fault_injection::is("h109"));
+        self.bound = bound.filter(|_| !Bug::PartialGroupAsComplete.is_active());
     }
 
     /// Whether the row is at or behind the bound.

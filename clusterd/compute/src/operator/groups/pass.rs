@@ -18,6 +18,7 @@ use crate::trace::chunks::{Chunks, Selection};
 use crate::trace::key_reader::KeyReader;
 use crate::trace::resources::Resources;
 use differential_dataflow::trace::implementations::BatchContainer;
+use fault_injection::Bug;
 use repr::{Row, RowPacker, RowRef};
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -254,7 +255,7 @@ impl<L: GroupLogic> Pass<L> {
                 }
             }
             Phase::Settling => {
-                let is_settled = if *is_changed && fault_injection::is("h103") {
+                let is_settled = if *is_changed && Bug::LoadedGroupEmitsAgain.is_active() {
                     logic.emit_part(columns, state, *time, out, steps)
                 } else {
                     !*is_changed

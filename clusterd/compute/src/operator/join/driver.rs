@@ -15,6 +15,7 @@ use crate::trace::footprint::Footprint;
 use crate::trace::resources::Resources;
 use crate::trace::{RowArranged, RowTrace, TraceBatch, batches_of};
 use differential_dataflow::trace::{BatchReader, TraceReader};
+use fault_injection::Bug;
 use std::collections::VecDeque;
 use std::rc::Rc;
 use timely::PartialOrder;
@@ -41,7 +42,7 @@ pub fn join<'s>(
     let can_fail = matching.closure.can_fail();
     builder.build(move |initial| {
         let batches = match Footprint::building().registry().resumed_at() {
-            Some(_) if !fault_injection::is("h104") => Default::default(),
+            Some(_) if !Bug::ResumedJoinMatchesAgain.is_active() => Default::default(),
             Some(_) | None => traces.each_ref().map(batches_of),
         };
         let mut join = Join {

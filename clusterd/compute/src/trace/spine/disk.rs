@@ -11,6 +11,7 @@ use crate::trace::job_queue::JobKind;
 use crate::trace::resources::{Job, Resources};
 use crate::trace::{TraceBatch, stored};
 use differential_dataflow::trace::{BatchReader, Description};
+use fault_injection::Bug;
 use timely::progress::Antichain;
 
 /// All batches are merged when this fraction of their updates can cancel others.
@@ -213,7 +214,7 @@ fn is_before(batch: &TraceBatch, since: &Antichain<T>) -> bool {
 
 fn describe(batches: &[TraceBatch], since: &Antichain<T>) -> Description<T> {
     let (first, last) = (&batches[0], &batches[batches.len() - 1]);
-    let since = if fault_injection::is("h102") {
+    let since = if Bug::SpillLosesHistory.is_active() {
         last.upper()
     } else {
         since

@@ -1,6 +1,7 @@
 //! The table `clusterd_sink_progress`, which has a row for each table that sinks write in its
 //! schema. Every later release has to read it.
 
+use fault_injection::Bug;
 use repr::Timestamp;
 
 use super::SinkTable;
@@ -102,7 +103,7 @@ impl<'a> ProgressTable<'a> {
             "update {name} set version = {}, upper = {upper} where table_name = {key}",
             quote_text(&target.version())
         );
-        if fault_injection::is("h141") {
+        if Bug::DeposedSinkWrites.is_active() {
             return update;
         }
         format!(

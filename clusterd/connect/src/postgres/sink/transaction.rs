@@ -12,6 +12,7 @@ use crate::postgres::inspect::{one, text};
 use crate::postgres::runner_lock::{LOCK_ATTEMPTS, RunnerLock};
 use crate::postgres::wire::{Connection, TRANSACTION_SETTINGS};
 use crate::{Error, Target};
+use fault_injection::Bug;
 
 const BEGIN: &str = "begin isolation level read committed";
 /// A lock must show in the status. Triggers expect the usual search path, and their notices would
@@ -57,7 +58,7 @@ impl<'a> TransactionControl<'a> {
         target: &dyn Target,
     ) -> Result<(), Error> {
         let TransactionControl { sink, configure } = self;
-        if fault_injection::is("h141") {
+        if Bug::DeposedSinkWrites.is_active() {
             return self.begin_check(connection).await;
         }
         let lock = format!(
@@ -88,7 +89,7 @@ impl<'a> TransactionControl<'a> {
     /// Queues the statements that begin a transaction with changes. Returns their row counts.
     pub fn queue_begin(&self, connection: &mut Connection) -> Result<Vec<usize>, Error> {
         let mut configure = self.configure.clone();
-        if !fault_injection::is("h141") {
+        if !Bug::DeposedSinkWrites.is_active() {
             configure += &format!(
                 ", pg_advisory_xact_lock({})",
                 RunnerLock::Owner.key_sql(self.sink)

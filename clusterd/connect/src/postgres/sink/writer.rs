@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use fault_injection::Bug;
 use host::{BoxFuture, Clock, Instant};
 use repr::{Diff, Row, Timestamp};
 
@@ -118,7 +119,7 @@ impl<'a> Writer<'a> {
         upper: Timestamp,
     ) -> Result<(), SinkError> {
         let advance = self.progress.advance_sql(&self.table, self.epoch, upper);
-        if fault_injection::is("h140") {
+        if Bug::SinkCommitsProgressApart.is_active() {
             self.connection.query(&advance).await?;
         }
         let (mut expected, mut counts, mut queued_bytes) = (vec![], vec![], 0);

@@ -12,6 +12,7 @@
 use super::{Table, locks_of};
 use catalog::Catalog;
 use catalog::lock_mode::RowLockMode;
+use fault_injection::Bug;
 use optimizer::optimize::{SelectExec, SelectPath, row_by_row};
 use plan::Finishing;
 use planner::statement::is_session_relation;
@@ -65,12 +66,14 @@ impl<'a> LockingQuery<'a> {
         }
         let catalog = txn.view(point).0.catalog();
         let is_lookup = matches!(&exec.path, SelectPath::Lookup { .. });
-        let takes_first_rows = !is_lookup && (fills_limit || fault_injection::is("h71"));
+        let takes_first_rows =
+            !is_lookup && (fills_limit || Bug::UnfilledLimitAsQueueRead.is_active());
         let is_queue = |table: &&Table<'_>| {
             (skips || takes_first_rows && table.mode >= RowLockMode::NoKeyUpdate)
                 && table.key.is_some()
                 && table.of.is_alone
-                && (fault_injection::is("h71v") || !is_below_view(catalog, exec, table.of.table))
+                && (Bug::ViewInputAsQueueRead.is_active()
+                    || !is_below_view(catalog, exec, table.of.table))
         };
         let queues: Vec<ShardId> = tables
             .iter()

@@ -5,6 +5,7 @@ use super::granted::RESTORE_ID;
 use super::metrics::LockMetrics;
 use super::table::{LockTable, WaitInLog, WaitsInLog};
 use catalog::session::{Gateway, Session};
+use fault_injection::Bug;
 use protocol::locks::{
     AcquireRequest, DelegatedLock, GATEWAY_SESSION, LockAnswer, LockCommand, LockReport,
 };
@@ -194,7 +195,7 @@ impl LockManager {
     /// before it grants anything, and they end when the log ends them, not when a stream breaks.
     pub fn follow_log(&mut self) {
         let state = self.storage.view();
-        if Arc::ptr_eq(state.locks(), &self.durable) || fault_injection::is("h76") {
+        if Arc::ptr_eq(state.locks(), &self.durable) || Bug::ManagerIgnoresLoggedLocks.is_active() {
             return;
         }
         let earlier = std::mem::replace(&mut self.durable, Arc::clone(state.locks()));
@@ -260,7 +261,7 @@ impl LockManager {
             self.table.release(session, &[]);
             return self.deferred.push((session, request));
         }
-        if fault_injection::is("lose_locks") && (request.id + session.number).is_multiple_of(3) {
+        if Bug::LosesLocks.is_active() && (request.id + session.number).is_multiple_of(3) {
             let running = self
                 .table
                 .sessions()
@@ -286,7 +287,7 @@ impl LockManager {
     fn is_delegated(&self, lock: &Lock) -> bool {
         lock.needs_recall()
             && self.delegations.contains_key(&lock.object)
-            && !fault_injection::is("h77")
+            && !Bug::TableLocksNotRecalled.is_active()
     }
 
     /// Delegates a relation unless a session holds or wants it against writers.

@@ -2,6 +2,7 @@
 
 use catalog::lock_mode::LockModes;
 use catalog::session::Session;
+use fault_injection::Bug;
 use state::lock::LockMode;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -118,7 +119,7 @@ impl LockQueue {
     /// A holder goes before the first waiter that waits for it. Other sessions go to the end.
     fn place_for(&self, session: &Session) -> usize {
         let held = self.holding(session).modes();
-        if held.is_empty() || fault_injection::is("h75") {
+        if held.is_empty() || Bug::LockUpgradeQueues.is_active() {
             return self.waiters.len();
         }
         let first = self

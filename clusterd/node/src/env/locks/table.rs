@@ -9,6 +9,7 @@ mod deadlock;
 use super::queue::LockQueue;
 use catalog::lock_mode::LockModes;
 use catalog::session::Session;
+use fault_injection::Bug;
 use hashbrown::HashMap;
 use protocol::locks::{AcquireRequest, Acquisition, LockAnswer, LockReport, LockWait};
 use state::lock::{Lock, LockMode, LockObject};
@@ -99,7 +100,7 @@ impl LockTable {
     fn are_free(&self, session: &Session, locks: &[Lock]) -> bool {
         locks.iter().all(|lock| {
             self.admits(session, lock)
-                || fault_injection::is("h77c") && !self.is_held_against(session, lock)
+                || Bug::CommitPassesWaiters.is_active() && !self.is_held_against(session, lock)
         })
     }
 

@@ -8,6 +8,7 @@ use super::writer::ShareWriter;
 use crate::env::Env;
 use crate::replica::connection::Sessions;
 use compute::{CheckpointMember, ReplicaHandle};
+use fault_injection::Bug;
 use host::Instant;
 use host::metrics::{IntCounter, IntGauge, counter, gauge};
 use protocol::checkpoints::CheckpointId;
@@ -146,7 +147,8 @@ impl CheckpointSchedule {
         };
         let (began, is_captured) = (host.clock.now(), checkpoint.is_some());
         let is_durable = self.writer.write(id, checkpoint).await;
-        let are_others_durable = self.others_have_written(id).await || fault_injection::is("h111");
+        let are_others_durable =
+            self.others_have_written(id).await || Bug::CheckpointReleasedEarly.is_active();
         if is_durable && are_others_durable {
             self.keep_only(Some(id));
             self.set_members(members);

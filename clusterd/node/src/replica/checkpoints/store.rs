@@ -4,6 +4,7 @@ use crate::env::Env;
 use crate::replica::view_space::ViewSpace;
 use crate::replica::{Topology, build_id};
 use compute::{Checkpoint, CheckpointWriter, ReplicaHandle, STATE_VERSION};
+use fault_injection::Bug;
 use host::metrics::{IntCounter, counter};
 use parking_lot::Mutex;
 use parts::Store;
@@ -93,7 +94,7 @@ impl CheckpointStore {
     pub fn check_origin(&self, manifest: &Manifest) -> Result<(), String> {
         if self.interval.is_zero() {
             Err("checkpoints are turned off".to_owned())
-        } else if manifest.origin != self.origin && !fault_injection::is("h112") {
+        } else if manifest.origin != self.origin && !Bug::CheckpointOfOtherOrigin.is_active() {
             Err(format!(
                 "the checkpoint has another origin: {}",
                 manifest.origin
@@ -128,7 +129,7 @@ impl CheckpointStore {
         let checkpoint =
             Checkpoint::open(&self.parts(), &manifest.description, &manifest.runs, build)
                 .map_err(|error| damaged(&error.message))?;
-        if self.has_lost_history(&checkpoint) && !fault_injection::is("h118") {
+        if self.has_lost_history(&checkpoint) && !Bug::ResumesAcrossGap.is_active() {
             return Err("the changes since the checkpoint are no longer kept".to_owned());
         }
         Ok(checkpoint)

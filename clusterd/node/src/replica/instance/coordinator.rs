@@ -8,6 +8,7 @@ use super::{
 use crate::replica::ReplicaContext;
 use crate::replica::checkpoints::{OpenCheckpoints, OtherProcess};
 use crate::replica::health::HEARTBEAT_EVERY;
+use fault_injection::Bug;
 use futures::future::{select_all, try_join_all};
 use protocol::Kind;
 use protocol::checkpoints::{CheckpointId, CheckpointSummary};
@@ -131,7 +132,7 @@ fn newest_common(
 ) -> (OpenCheckpoints, Option<CheckpointId>) {
     let mut open = context.open_checkpoints();
     let is_common = |id: &CheckpointId| {
-        others.iter().all(|other| other.contains_key(id)) || fault_injection::is("h110")
+        others.iter().all(|other| other.contains_key(id)) || Bug::ProcessesResumeApart.is_active()
     };
     let common = open.iter_mut().filter(|(id, _)| is_common(id));
     let newest = common

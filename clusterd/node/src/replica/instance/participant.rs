@@ -6,6 +6,7 @@ use crate::replica::ReplicaContext;
 use crate::replica::checkpoints::{OpenCheckpoints, ShareWriter};
 use crate::replica::health::HEARTBEAT_EVERY;
 use crate::replica::process::Process;
+use fault_injection::Bug;
 use mesh::Stream;
 use protocol::Command;
 use protocol::checkpoints::CheckpointId;
@@ -86,7 +87,7 @@ async fn accept(
                     .keys()
                     .copied()
                     .max_by_key(|id| open[id].time())
-                    .filter(|_| fault_injection::is("h110"));
+                    .filter(|_| Bug::ProcessesResumeApart.is_active());
                 return Ok((open, own.or(common)));
             }
             ToProcess::Copy(node, call) => {

@@ -11,6 +11,7 @@
 
 use super::{NumbersReply, ReserveError, Sequences};
 use bytes::Bytes;
+use fault_injection::Bug;
 use host::metrics::{COUNT_BUCKETS, Histogram, histogram};
 use mesh::{Refusal, Request};
 use parking_lot::Mutex;
@@ -129,7 +130,7 @@ impl Sequences {
         draws: &[Draw],
         voter: Option<(NodeId, u64)>,
     ) -> DrawAnswer {
-        if !fault_injection::is("h80")
+        if !Bug::DrawWithoutQuorum.is_active()
             && let Err(error) = self.env.confirm_lead(voter).await
         {
             let reason = error.to_string();

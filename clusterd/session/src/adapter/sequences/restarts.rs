@@ -8,6 +8,7 @@
 
 use super::Sequences;
 use crate::transaction::sequences::OwnSequences;
+use fault_injection::Bug;
 use repr::GlobalId;
 use std::sync::Arc;
 
@@ -28,7 +29,7 @@ impl Sequences {
     pub fn begin_commit(self: &Arc<Self>, own: &mut OwnSequences) -> RestartGuard {
         self.overlook_setval(own);
         let started: Vec<GlobalId> = own.started().collect();
-        if started.is_empty() || fault_injection::is("h84") {
+        if started.is_empty() || Bug::RestartAsSetval.is_active() {
             return RestartGuard(None);
         }
         let mut restarts = self.restarts.lock();

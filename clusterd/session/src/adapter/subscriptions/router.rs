@@ -9,6 +9,7 @@
 //! the rows when it runs. So a slow watcher costs no memory, and an idle one needs no history.
 
 use batch_executor::KeyRange;
+use fault_injection::Bug;
 use plan::ScalarExpr;
 use repr::{Datum, Diff, Row, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -149,7 +150,7 @@ impl Route {
 /// Values that SQL takes for equal have the same hash.
 fn hash<'a>(values: impl Iterator<Item = Datum<'a>>) -> u64 {
     let mut hasher = DefaultHasher::new();
-    if fault_injection::is("h120n") {
+    if Bug::NumericScalesRoutedApart.is_active() {
         return Row::pack(values).as_ref().hash64();
     }
     values.for_each(|value| value.hash(&mut hasher));
@@ -229,7 +230,7 @@ impl Router {
                 Arc::clone(&watcher),
             );
         }
-        if !fault_injection::is("h121") {
+        if !Bug::NewRangesUnchecked.is_active() {
             self.advance(&watcher, from);
         }
         watcher

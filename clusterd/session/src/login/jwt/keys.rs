@@ -4,6 +4,7 @@ use super::public_values::looks_public;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use connect::tls::der::{self, Der};
+use fault_injection::Bug;
 use repr::{SqlError, SqlState};
 use ring::hmac;
 use ring::signature::{
@@ -51,7 +52,7 @@ impl Key {
                 UnparsedPublicKey::new(&ED25519, key).verify(signed, signature)
             }
             (Material::Hmac(key), "HS256") => hmac::verify(key, signed, signature),
-            (Material::Ed25519(key), "HS256") if fault_injection::is("h127") => {
+            (Material::Ed25519(key), "HS256") if Bug::TokenChoosesAlgorithm.is_active() => {
                 hmac::verify(&hmac::Key::new(hmac::HMAC_SHA256, key), signed, signature)
             }
             (_, _) => return false,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::{fmt, io};
 
+use fault_injection::Bug;
 use host::OpenMode;
 use parts::{Checksum, Part, Run};
 use repr::{ReplicaId, Timestamp, codec};
@@ -117,7 +118,7 @@ impl ViewFiles {
         let written = file.write_at(0, &bytes).and_then(|()| file.sync_data());
         let renamed = written.and_then(|()| disk.rename(&temporary, &dir.join(name.to_string())));
         renamed.inspect_err(|_| drop(disk.remove(&temporary)))?;
-        if !fault_injection::is("h114") {
+        if !Bug::ViewDirectoryUnsynced.is_active() {
             disk.sync_dir(dir)?;
         }
         lock(&self.shared.manifests).insert(name, Arc::new(manifest));

@@ -15,6 +15,7 @@
 
 use super::LockTable;
 use catalog::session::Session;
+use fault_injection::Bug;
 use protocol::locks::LockAnswer;
 use state::lock::{Lock, LockMode, LockObject};
 use std::collections::{BTreeMap, BTreeSet};
@@ -109,7 +110,7 @@ impl LockTable {
             self.preempt(waiter);
         } else if let Some((session, lock)) = sessions.clone().find_map(early_grant) {
             self.give_back(session, &[lock]);
-        } else if let Some((waiter, _)) = queued.filter(|_| !fault_injection::is("h75")) {
+        } else if let Some((waiter, _)) = queued.filter(|_| !Bug::LockUpgradeQueues.is_active()) {
             self.let_pass(*waiter);
         } else {
             self.refuse(sessions.find(wants_table).unwrap_or(start));
