@@ -8,7 +8,7 @@ use plan::budget::checkpoint;
 use plan::mir::ColumnOrder;
 use plan::scalar::Unmaterializable;
 use plan::window::Frame;
-use plan::{AggregateFunc, Func, TableFunc, WindowExpr, WindowFunc};
+use plan::{AggregateFunc, Func, KnownFunc, TableFunc, WindowExpr, WindowFunc};
 use repr::{ColumnType, Datum, GlobalId, Row, SqlError, SqlType};
 use std::collections::BTreeSet;
 
@@ -243,7 +243,7 @@ impl HirScalar {
     /// Conjuncts of a predicate.
     pub fn into_conjuncts(self) -> Vec<HirScalar> {
         match self {
-            HirScalar::Call { func, args, .. } if func.is("and") => args
+            HirScalar::Call { func, args, .. } if func.is(KnownFunc::And) => args
                 .into_iter()
                 .flat_map(HirScalar::into_conjuncts)
                 .collect(),

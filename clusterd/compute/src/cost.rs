@@ -20,7 +20,7 @@ use fan_out::{FanOut, Tables};
 use plan::lir::{Dataflow, JoinPlan, JoinStage, Node, ReducePlan};
 use plan::mir::Id;
 use plan::numbering::Numbering;
-use plan::{Mfp, ScalarExpr};
+use plan::{KnownFunc, Mfp, ScalarExpr};
 use repr::{Datum, GlobalId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -349,7 +349,7 @@ fn cancels_several_rows(node: &Node) -> bool {
         mfp.input_arity == 1
             && mfp.projection.is_empty()
             && matches!(&mfp.predicates[..], [(_, ScalarExpr::Call { func, args, .. })]
-                if func.is("gt") && args[1].as_literal() == Some(Datum::Int64(1)))
+                if func.is(KnownFunc::Gt) && args[1].as_literal() == Some(Datum::Int64(1)))
     };
     let Node::Negate { input } = node else {
         return false;
@@ -379,7 +379,7 @@ fn constant_columns(mfp: &Mfp) -> BTreeSet<usize> {
         };
         let has_constant = args.iter().any(|arg| arg.as_literal().is_some());
         let column = args.iter().find_map(ScalarExpr::as_column);
-        column.filter(|_| func.is("eq") && has_constant)
+        column.filter(|_| func.is(KnownFunc::Eq) && has_constant)
     });
     equated.collect()
 }

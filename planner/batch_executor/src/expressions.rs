@@ -1,5 +1,6 @@
 //! Small questions about scalar expressions, which several parts of the executor ask.
 
+use plan::KnownFunc;
 use plan::mfp::Mfp;
 use plan::scalar::{Func, ScalarExpr};
 use repr::SqlType;
@@ -26,7 +27,8 @@ pub(super) fn peeled(e: &ScalarExpr) -> &ScalarExpr {
     let ScalarExpr::Call { func, args, ty } = e else {
         return e;
     };
-    let keeps_order = func.is("relabel") || func.is("key_canonical") && !has_padding(ty);
+    let keeps_order =
+        func.is(KnownFunc::Relabel) || func.is(KnownFunc::KeyCanonical) && !has_padding(ty);
     match &args[..] {
         [arg] if keeps_order => peeled(arg),
         _ => e,

@@ -7,6 +7,7 @@
 //! Both are NULL if `f(a)` is, and fail if it fails. The optimizer keeps the first form, whose arms
 //! it can reason about. So does a short list for a plain column, which costs nothing to read again.
 
+use plan::KnownFunc;
 use plan::scalar::{Func, ScalarExpr};
 use repr::SqlType;
 
@@ -18,7 +19,7 @@ pub(super) fn in_list(expr: &ScalarExpr) -> Option<ScalarExpr> {
     let ScalarExpr::Call { func, args, .. } = expr else {
         return None;
     };
-    if !func.is("or") {
+    if !func.is(KnownFunc::Or) {
         return None;
     }
     let (tested, _, ty) = equality(args.first()?)?;
@@ -49,5 +50,5 @@ fn equality(arm: &ScalarExpr) -> Option<(&ScalarExpr, &ScalarExpr, &SqlType)> {
     let [tested, value @ ScalarExpr::Literal(Ok(_), ty)] = args.as_slice() else {
         return None;
     };
-    func.is("eq").then_some((tested, value, &ty.ty))
+    func.is(KnownFunc::Eq).then_some((tested, value, &ty.ty))
 }

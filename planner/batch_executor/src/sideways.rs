@@ -22,6 +22,7 @@ use super::restriction::{KeyOrigin, Restriction};
 use super::scope::Scope;
 use super::side::{From, Input};
 use super::{PathChoice, Query};
+use plan::KnownFunc;
 use plan::mfp::Mfp;
 use plan::mir::{Id, Mir};
 use plan::scalar::ScalarExpr;
@@ -52,7 +53,7 @@ impl KeyPair {
                 func,
                 args,
                 ty: SqlType::Char(_),
-            } if func.is("key_canonical") => args[0].clone(),
+            } if func.is(KnownFunc::KeyCanonical) => args[0].clone(),
             e => e.clone(),
         };
         let (known, restricted, is_null_safe) = match (as_call(known), as_call(restricted)) {

@@ -34,7 +34,7 @@ use crate::mir_mfp::MirMfp;
 use plan::lir::{IndexImport, Node, ReducePlan, SourceImport, TopKPlan, WindowPlan};
 use plan::mir::Id;
 use plan::scalar::EvalCtx;
-use plan::{AggregateExpr, Func, Mfp, Mir, ScalarExpr};
+use plan::{AggregateExpr, Func, KnownFunc, Mfp, Mir, ScalarExpr};
 use repr::{ColumnType, Datum, GlobalId, Row, SqlError, SqlState, SqlType};
 use std::collections::BTreeMap;
 
@@ -124,7 +124,7 @@ pub(crate) fn canonical_as(ty: &SqlType) -> Option<SqlType> {
 
 pub(crate) fn canonical(e: ScalarExpr, ty: SqlType) -> ScalarExpr {
     match &e {
-        ScalarExpr::Call { func, .. } if func.is("key_canonical") => e,
+        ScalarExpr::Call { func, .. } if func.is(KnownFunc::KeyCanonical) => e,
         _ => ScalarExpr::call(Func::get("key_canonical"), vec![e], ty),
     }
 }

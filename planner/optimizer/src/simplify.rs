@@ -15,9 +15,9 @@
 //! Calls that depend on the session are not evaluated. A constant that fails becomes an error
 //! literal, which raises its error only if it is evaluated.
 
-use plan::ScalarExpr;
 use plan::scalar::widening::Widening;
 use plan::scalar::{EvalCtx, Func};
+use plan::{KnownFunc, ScalarExpr};
 use planner::mir::expr;
 use repr::{ColumnType, Datum, Row, RowArena, SqlType};
 use std::collections::BTreeSet;
@@ -97,9 +97,9 @@ fn step(expr: &mut ScalarExpr, columns: &[ColumnType]) {
                 && !args.iter().any(expr::can_error)
             {
                 ScalarExpr::null(ty.clone())
-            } else if func.is("not") {
+            } else if func.is(KnownFunc::Not) {
                 negate(std::mem::replace(&mut args[0], ScalarExpr::bool(true)))
-            } else if func.is("is_null") || func.is("is_not_null") {
+            } else if func.is(KnownFunc::IsNull) || func.is(KnownFunc::IsNotNull) {
                 null_test(
                     func,
                     std::mem::replace(&mut args[0], ScalarExpr::bool(true)),
@@ -237,7 +237,7 @@ fn coalesce(func: Func, args: Vec<ScalarExpr>, ty: SqlType, columns: &[ColumnTyp
 
 fn negate(arg: ScalarExpr) -> ScalarExpr {
     match arg {
-        ScalarExpr::Call { func, mut args, .. } if func.is("not") => args.remove(0),
+        ScalarExpr::Call { func, mut args, .. } if func.is(KnownFunc::Not) => args.remove(0),
         ScalarExpr::Call { func, args, .. } if expr::is_and(func) => {
             expr::or(args.into_iter().map(negate).collect())
         }
@@ -258,7 +258,7 @@ fn negate(arg: ScalarExpr) -> ScalarExpr {
 
 fn null_test(func: Func, arg: ScalarExpr, columns: &[ColumnType]) -> ScalarExpr {
     if !expr::type_of(&arg, columns).nullable && !expr::can_error(&arg) {
-        ScalarExpr::bool(func.is("is_not_null"))
+        ScalarExpr::bool(func.is(KnownFunc::IsNotNull))
     } else {
         ScalarExpr::call(func, vec![arg], SqlType::Bool)
     }

@@ -42,6 +42,6 @@ pub use guard::{guarded, is_guarded};
 pub use lir::Dataflow;
 pub use mfp::Mfp;
 pub use mir::Mir;
-pub use scalar::{Func, ScalarExpr};
+pub use scalar::{Func, KnownFunc, ScalarExpr};
 pub use table_func::TableFunc;
 pub use window::{WindowExpr, WindowFunc};

@@ -17,7 +17,7 @@ use repr::{ColumnType, Datum, Row, SqlError, SqlType, Timestamp};
 use serde::{Deserialize, Serialize};
 
 pub use eval::EvalCtx;
-pub use func::Func;
+pub use func::{Func, KnownFunc};
 
 /// A typed scalar expression over the columns of one row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]

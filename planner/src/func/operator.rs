@@ -8,7 +8,7 @@ use crate::types::cast::{self, CastContext, is_oid_like, is_string};
 use crate::types::coerce::{Coercer, Typed};
 use crate::types::common_type;
 use crate::types::equality::{check_equality, is_comparable};
-use plan::Func;
+use plan::{Func, KnownFunc};
 use repr::{SqlError, SqlState, SqlType};
 use std::sync::OnceLock;
 use syntax::error::unsupported_feature;
@@ -382,7 +382,9 @@ fn comparison(
 /// Two rows that are written out must have as many fields, and some.
 fn check_rows(left: &Typed, right: &Typed, position: usize) -> Result<(), SqlError> {
     let fields = |side: &Typed| match (&side.ty, &side.expr) {
-        (SqlType::Record(fields), HirScalar::Call { func, .. }) if func.is("make_record") => {
+        (SqlType::Record(fields), HirScalar::Call { func, .. })
+            if func.is(KnownFunc::MakeRecord) =>
+        {
             Some(fields.len())
         }
         (_, _) => None,

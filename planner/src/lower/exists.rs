@@ -23,7 +23,7 @@ use super::{
     Lower, Lowered, Outer, bind, canonical, dependent_join, get_local, join, negate, project, union,
 };
 use crate::hir::{Hir, HirScalar};
-use plan::{Mir, ScalarExpr};
+use plan::{KnownFunc, Mir, ScalarExpr};
 use repr::{ColumnType, Datum, SqlError, SqlType};
 
 /// The relation whose rows the predicate asks for, and whether it is negated.
@@ -31,15 +31,16 @@ use repr::{ColumnType, Datum, SqlError, SqlType};
 pub(super) fn as_exists(predicate: HirScalar) -> Result<(Hir, bool), HirScalar> {
     match predicate {
         HirScalar::Exists(relation) => Ok((*relation, false)),
-        HirScalar::Call { func, mut args, ty } if func.is("not") => match as_exists(args.remove(0))
-        {
-            Ok((relation, negated)) => Ok((relation, !negated)),
-            Err(inner) => Err(HirScalar::Call {
-                func,
-                args: vec![inner],
-                ty,
-            }),
-        },
+        HirScalar::Call { func, mut args, ty } if func.is(KnownFunc::Not) => {
+            match as_exists(args.remove(0)) {
+                Ok((relation, negated)) => Ok((relation, !negated)),
+                Err(inner) => Err(HirScalar::Call {
+                    func,
+                    args: vec![inner],
+                    ty,
+                }),
+            }
+        }
         other => Err(other),
     }
 }
@@ -59,7 +60,7 @@ pub(super) fn conditions(predicate: HirScalar) -> Vec<HirScalar> {
             }
             _ => vec![HirScalar::If { cond, then, els }],
         },
-        HirScalar::Call { func, args, .. } if func.is("and") => {
+        HirScalar::Call { func, args, .. } if func.is(KnownFunc::And) => {
             args.into_iter().flat_map(conditions).collect()
         }
         other if other.as_literal() == Some(Datum::TRUE) => vec![],
@@ -93,11 +94,11 @@ fn two_valued(scalar: &HirScalar) -> bool {
 
 fn negation(scalar: HirScalar) -> HirScalar {
     match scalar {
-        HirScalar::Call { func, args, ty } if func.is("or") => {
+        HirScalar::Call { func, args, ty } if func.is(KnownFunc::Or) => {
             let args = args.into_iter().map(negation).collect();
             HirScalar::call("and", args, ty)
         }
-        HirScalar::Call { func, mut args, .. } if func.is("not") => args.remove(0),
+        HirScalar::Call { func, mut args, .. } if func.is(KnownFunc::Not) => args.remove(0),
         other => HirScalar::call("not", vec![other], SqlType::Bool),
     }
 }
@@ -319,7 +320,7 @@ fn classify(predicate: HirScalar) -> Option<Class> {
     let HirScalar::Call { func, mut args, .. } = predicate else {
         return None;
     };
-    if !func.is("eq") {
+    if !func.is(KnownFunc::Eq) {
         return None;
     }
     let (right, left) = (args.pop()?, args.pop()?);

@@ -31,7 +31,7 @@ use super::{
     project, same_key, union,
 };
 use crate::hir::{ColumnRef, Hir, HirScalar, JoinKind};
-use plan::{Mir, ScalarExpr};
+use plan::{KnownFunc, Mir, ScalarExpr};
 use repr::{ColumnType, SqlError, SqlState};
 
 impl Lower {
@@ -468,7 +468,7 @@ fn equated_columns(
         let HirScalar::Call { func, args, .. } = predicate else {
             return None;
         };
-        if !func.is("eq") {
+        if !func.is(KnownFunc::Eq) {
             return None;
         }
         let (a, b) = (side(&args[0], left_own)?, side(&args[1], left_own)?);

@@ -16,7 +16,7 @@ use super::{Lower, Lowered, Outer, bind, by_equality, get_local, negate, union};
 use crate::hir::HirScalar;
 use plan::mir::ColumnOrder;
 use plan::scalar::EvalCtx;
-use plan::{Func, Mir, ScalarExpr};
+use plan::{Func, KnownFunc, Mir, ScalarExpr};
 use repr::{Datum, SqlError, SqlState, SqlType};
 
 /// The rows of each group that are wanted.
@@ -47,7 +47,7 @@ impl Lower {
             // A random number is drawn for each group, whatever its rows are.
             count.visit_mut_post(&mut |expr| {
                 if let ScalarExpr::Call { func, args, .. } = expr
-                    && func.is("random_of")
+                    && func.is(KnownFunc::RandomOf)
                 {
                     let of_row = |arg: &ScalarExpr| matches!(arg, ScalarExpr::Column(c) if (arity..width).contains(c));
                     args.retain(|arg| !of_row(arg));

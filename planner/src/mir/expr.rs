@@ -3,7 +3,7 @@
 use crate::mir::boxed;
 use plan::scalar::Func;
 use plan::scalar::func::{Kind, LazyKind};
-use plan::{Mir, ScalarExpr};
+use plan::{KnownFunc, Mir, ScalarExpr};
 use repr::{ColumnType, Datum, SqlType};
 use std::collections::BTreeSet;
 
@@ -57,7 +57,9 @@ fn junction(name: &str, mut args: Vec<ScalarExpr>, neutral: bool) -> ScalarExpr 
 /// The two sides, if this is an equality.
 pub fn as_eq(expr: &ScalarExpr) -> Option<(&ScalarExpr, &ScalarExpr)> {
     match expr {
-        ScalarExpr::Call { func, args, .. } if func.is("eq") || func.is("bpchareq") => {
+        ScalarExpr::Call { func, args, .. }
+            if func.is(KnownFunc::Eq) || func.is(KnownFunc::BpcharEq) =>
+        {
             match args.as_slice() {
                 [a, b] => Some((a, b)),
                 _ => None,
@@ -67,10 +69,10 @@ pub fn as_eq(expr: &ScalarExpr) -> Option<(&ScalarExpr, &ScalarExpr)> {
     }
 }
 
-/// The arguments of a call of the function with this name.
-pub fn as_call<'a>(expr: &'a ScalarExpr, name: &str) -> Option<&'a [ScalarExpr]> {
+/// The arguments of a call of this function.
+pub fn as_call(expr: &ScalarExpr, wanted: KnownFunc) -> Option<&[ScalarExpr]> {
     match expr {
-        ScalarExpr::Call { func, args, .. } if func.is(name) => Some(args),
+        ScalarExpr::Call { func, args, .. } if func.is(wanted) => Some(args),
         _ => None,
     }
 }
@@ -161,7 +163,7 @@ pub fn not_null_columns(predicate: &ScalarExpr, out: &mut BTreeSet<usize>) {
         ScalarExpr::Call { func, args, .. } if is_and(*func) => {
             args.iter().for_each(|a| not_null_columns(a, out))
         }
-        ScalarExpr::Call { func, args, .. } if func.is("is_not_null") => {
+        ScalarExpr::Call { func, args, .. } if func.is(KnownFunc::IsNotNull) => {
             strict_columns(&args[0], out)
         }
         other => strict_columns(other, out),

@@ -4,7 +4,7 @@
 //! plan names those of theirs: replicas agree then, whatever they run.
 
 use crate::mir::visit_scalars_mut;
-use plan::{Func, Mir, ScalarExpr};
+use plan::{Func, KnownFunc, Mir, ScalarExpr};
 use repr::{Feature, Level, NumericError, Row, SqlError, SqlState, SqlType};
 
 /// Replaces the functions of the plan by those of the level.
@@ -133,7 +133,7 @@ pub fn scalar_at_level(scalar: &mut ScalarExpr, level: Level) -> Result<(), SqlE
     scalar.visit_mut_post(&mut |expr| match expr {
         // The first release casts arrays through their text.
         ScalarExpr::Call { func, args, ty }
-            if !level.has(Feature::ArrayElementCasts) && func.is("cast_elements") =>
+            if !level.has(Feature::ArrayElementCasts) && func.is(KnownFunc::CastElements) =>
         {
             let text = ScalarExpr::call(
                 Func::get("cast_to_text"),

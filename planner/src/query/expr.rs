@@ -34,6 +34,7 @@ use crate::types::fields::FieldNames;
 use array::subscripted;
 use literal::{as_number, number};
 use operands::Operands;
+use plan::KnownFunc;
 use repr::error::Cause;
 use repr::{SqlError, SqlState, SqlType};
 use special::row_fields;
@@ -380,8 +381,8 @@ fn binary_step(
     right: &Expr,
 ) -> Result<Typed, SqlError> {
     match op {
-        BinaryOperator::And => connective(qcx, "and", left, right, ctx),
-        BinaryOperator::Or => connective(qcx, "or", left, right, ctx),
+        BinaryOperator::And => connective(qcx, KnownFunc::And, left, right, ctx),
+        BinaryOperator::Or => connective(qcx, KnownFunc::Or, left, right, ctx),
         BinaryOperator::Xor => Err(unsupported_feature("XOR")),
         _ => {
             let symbol = operator_symbol(op)?;
@@ -404,22 +405,26 @@ fn binary_step(
 
 fn connective(
     qcx: &QueryContext<'_>,
-    name: &'static str,
+    junction: KnownFunc,
     left: Typed,
     right: &Expr,
     ctx: &Ctx<'_>,
 ) -> Result<Typed, SqlError> {
-    let place = if name == "and" { "AND" } else { "OR" };
+    let place = if junction == KnownFunc::And {
+        "AND"
+    } else {
+        "OR"
+    };
     let at = left.position;
     let left = qcx.coercer().boolean(left, place)?;
     let right = boolean(qcx, ctx, right, place)?;
     let terms = |side: HirScalar| match side {
-        HirScalar::Call { func, args, .. } if func.is(name) => args,
+        HirScalar::Call { func, args, .. } if func.is(junction) => args,
         other => vec![other],
     };
     let mut args = terms(left);
     args.extend(terms(right));
-    Ok(Typed::bool(HirScalar::call(name, args, SqlType::Bool)).at(at))
+    Ok(Typed::bool(HirScalar::call(junction.name(), args, SqlType::Bool)).at(at))
 }
 
 fn unary(

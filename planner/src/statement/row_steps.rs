@@ -13,7 +13,7 @@ use crate::lower::lower_scalar;
 use crate::query::with::lower_with_ctes;
 use crate::query::{QueryContext, QueryParts};
 use plan::mir::ColumnOrder;
-use plan::{Finishing, Mir, ScalarExpr};
+use plan::{Finishing, KnownFunc, Mir, ScalarExpr};
 use repr::{ColumnType, Datum, SqlError, SqlType};
 
 /// The steps that the session applies to the rows of a query.
@@ -362,7 +362,7 @@ fn calls_anywhere(scalar: &HirScalar) -> bool {
 fn check_functions(scalars: &[HirScalar]) -> Result<(), SqlError> {
     let is_numbered = |scalar: &HirScalar| {
         scalar.any(&mut |s| {
-            matches!(s, HirScalar::Call { func, .. } if func.is("nextval_oid") || func.name().starts_with("setval"))
+            matches!(s, HirScalar::Call { func, .. } if func.is(KnownFunc::NextvalOid) || func.name().starts_with("setval"))
         })
     };
     if scalars.iter().any(is_numbered) {

@@ -15,7 +15,7 @@ use crate::query::function::sequence_fn::sequence_use;
 use crate::query::with::lower_with_ctes;
 use crate::query::{QueryContext, QueryParts, SequenceUse};
 use plan::scalar::sequence_calls::misplaced;
-use plan::{Finishing, Mir, ScalarExpr};
+use plan::{Finishing, KnownFunc, Mir, ScalarExpr};
 use repr::{ColumnType, Datum, GlobalId, Row, SqlError, SqlState, SqlType};
 use std::collections::{BTreeMap, BTreeSet};
 use syntax::error::unsupported_feature;
@@ -311,7 +311,7 @@ fn called_value(value: HirScalar, types: &[ColumnType]) -> Result<CalledValue, S
 /// The sequence of a plain `nextval`.
 fn next_of(value: &HirScalar) -> Option<GlobalId> {
     match value {
-        HirScalar::Call { func, args, .. } if func.is("nextval_oid") => {
+        HirScalar::Call { func, args, .. } if func.is(KnownFunc::NextvalOid) => {
             match args.first()?.as_literal()? {
                 Datum::Oid(oid) => Some(GlobalId(u64::from(oid))),
                 _ => None,

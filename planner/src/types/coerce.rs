@@ -6,6 +6,7 @@ use crate::hir::HirScalar;
 use crate::params::ParamTypes;
 use crate::query::expr::operands::Operands;
 use crate::query::mentions::{EnumMention, Mentions};
+use plan::KnownFunc;
 use plan::scalar::EvalCtx;
 use repr::format::{read_datum, to_text};
 use repr::{CompositeType, Datum, Row, RowArena, SqlError, SqlState, SqlType};
@@ -165,11 +166,13 @@ impl Coercer<'_> {
     ) -> Result<HirScalar, SqlError> {
         let mut operands = Operands::default();
         let record = match &record {
-            HirScalar::Call { func, .. } if func.is("make_record") => record,
+            HirScalar::Call { func, .. } if func.is(KnownFunc::MakeRecord) => record,
             _ => operands.add(record, &SqlType::Record(types.to_vec())),
         };
         let (fields, is_whole) = match &record {
-            HirScalar::Call { func, args, .. } if func.is("make_record") => (args.clone(), true),
+            HirScalar::Call { func, args, .. } if func.is(KnownFunc::MakeRecord) => {
+                (args.clone(), true)
+            }
             record => {
                 let field = |(i, ty): (i32, &SqlType)| {
                     let index = HirScalar::literal(Datum::Int32(i), SqlType::Int32);

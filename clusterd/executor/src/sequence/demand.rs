@@ -3,8 +3,8 @@
 //! if it is too high numbers are skipped.
 
 use super::{Calls, PIECE_ROWS, value_of};
-use plan::ScalarExpr;
 use plan::scalar::sequence_calls::SequenceCall;
+use plan::{KnownFunc, ScalarExpr};
 use planner::statement::CalledValue;
 use repr::{GlobalId, Row};
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ pub(super) async fn count_numbers(calls: &Calls<'_>, rows: &[Row]) -> BTreeMap<G
 fn calls_nextval(expr: &ScalarExpr) -> bool {
     let mut found = false;
     expr.visit(&mut |expr| {
-        found |= matches!(expr, ScalarExpr::Call { func, .. } if func.is("nextval_oid"));
+        found |= matches!(expr, ScalarExpr::Call { func, .. } if func.is(KnownFunc::NextvalOid));
     });
     found
 }

@@ -15,7 +15,7 @@
 use super::cost::is_cheap;
 use super::params::Params;
 use plan::scalar::{EvalCtx, Unmaterializable};
-use plan::{Mir, ScalarExpr};
+use plan::{KnownFunc, Mir, ScalarExpr};
 use repr::{Datum, FormatCtx, Row, RowArena, SqlError, SqlType};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -269,7 +269,7 @@ fn is_closed(expr: &ScalarExpr, has_operands: bool) -> bool {
             .all(|child| is_closed(child, has_operands)),
         ScalarExpr::Call { func, .. } if func.is_operand() => has_operands,
         ScalarExpr::Call { func, args, .. } => {
-            let is_body = |index| func.is("with_operands") && index + 1 == args.len();
+            let is_body = |index| func.is(KnownFunc::WithOperands) && index + 1 == args.len();
             let mut args = args.iter().enumerate();
             !func.def().reads_catalog
                 && !func.def().asks_session

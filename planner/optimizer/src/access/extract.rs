@@ -3,9 +3,9 @@
 use crate::access::lookup::{KEYS_MAX, KeyColumn, KeyExpr, LookupKeys};
 use crate::mir_mfp::MirMfp;
 use crate::simplify::simplify_predicates;
-use plan::ScalarExpr;
 use plan::scalar::EvalCtx;
 use plan::scalar::widening::Widening;
+use plan::{KnownFunc, ScalarExpr};
 use planner::mir::expr;
 use repr::{ColumnType, Datum, SqlType};
 use std::collections::BTreeSet;
@@ -68,7 +68,9 @@ fn ignores_stored_spaces(predicate: &ScalarExpr, types: &[ColumnType]) -> bool {
         !expr::is_row_independent(arg) && !matches!(peeled(arg).typ(types).ty, SqlType::Char(_))
     };
     match predicate {
-        ScalarExpr::Call { func, args, .. } if func.is("bpchareq") || func.is("any_bpchareq") => {
+        ScalarExpr::Call { func, args, .. }
+            if func.is(KnownFunc::BpcharEq) || func.is(KnownFunc::AnyBpcharEq) =>
+        {
             args.iter().any(is_text)
         }
         ScalarExpr::Call { args, .. } => args.iter().any(|arg| ignores_stored_spaces(arg, types)),
@@ -207,7 +209,7 @@ fn values(predicate: &ScalarExpr, part: &ScalarExpr) -> Option<KeyColumn> {
             .collect();
         return Some(KeyColumn::OneOf(all?.concat()));
     }
-    if func.is("any_eq") || func.is("any_bpchareq") {
+    if func.is(KnownFunc::AnyEq) || func.is(KnownFunc::AnyBpcharEq) {
         let [value, array] = args.as_slice() else {
             return None;
         };
@@ -268,7 +270,7 @@ fn boolean_value(predicate: &ScalarExpr, part: &ScalarExpr) -> Option<KeyExpr> {
     if predicate == part {
         return value(true);
     }
-    match expr::as_call(predicate, "not") {
+    match expr::as_call(predicate, KnownFunc::Not) {
         Some([arg]) if arg == part => value(false),
         _ => None,
     }
@@ -276,7 +278,7 @@ fn boolean_value(predicate: &ScalarExpr, part: &ScalarExpr) -> Option<KeyExpr> {
 
 /// Without changes of type that keep the value as it is.
 fn peeled(e: &ScalarExpr) -> &ScalarExpr {
-    match expr::as_call(e, "relabel") {
+    match expr::as_call(e, KnownFunc::Relabel) {
         Some([arg]) => peeled(arg),
         _ => e,
     }

@@ -21,7 +21,7 @@ use crate::access::catalog::OptimizerCatalog;
 use catalog::predicate::Predicate;
 use clause::{Clause, as_column};
 use plan::mir::Id;
-use plan::{Mir, ScalarExpr};
+use plan::{KnownFunc, Mir, ScalarExpr};
 use planner::mir::expr;
 use repr::{GlobalId, ShardId};
 use std::sync::{Arc, OnceLock};
@@ -165,7 +165,9 @@ impl Pushdown {
                 );
                 spread(
                     &mut clauses,
-                    conjuncts.iter().filter_map(|e| expr::as_call(e, "eq")),
+                    conjuncts
+                        .iter()
+                        .filter_map(|e| expr::as_call(e, KnownFunc::Eq)),
                 );
                 below(input, clauses)
             }

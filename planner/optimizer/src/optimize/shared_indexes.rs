@@ -18,7 +18,7 @@ use crate::access::catalog::{Arrangement, CatalogOracle};
 use crate::optimize::dataflow::{ExportSpec, optimize_dataflow};
 use plan::lir::{Dataflow, JoinPlan, Node};
 use plan::mir::Id;
-use plan::{Mfp, Mir, ScalarExpr};
+use plan::{KnownFunc, Mfp, Mir, ScalarExpr};
 use repr::{ClusterId, GlobalId, SqlError};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -104,7 +104,9 @@ impl Origin {
     /// The relation's column that a part of a key is.
     fn column(&self, part: &ScalarExpr) -> Option<usize> {
         let part = match part {
-            ScalarExpr::Call { func, args, .. } if func.is("key_canonical") => args.first()?,
+            ScalarExpr::Call { func, args, .. } if func.is(KnownFunc::KeyCanonical) => {
+                args.first()?
+            }
             part => part,
         };
         let ScalarExpr::Column(column) = part else {

@@ -17,7 +17,7 @@
 use crate::transform::filtered_join::{FilteredJoin, Side, rewrite_joins};
 use crate::transform::scalars::{call, text};
 use plan::table_func::StepCall;
-use plan::{Mir, ScalarExpr, TableFunc};
+use plan::{KnownFunc, Mir, ScalarExpr, TableFunc};
 use planner::mir::{boxed, expr};
 use repr::SqlType;
 use std::collections::BTreeSet;
@@ -45,7 +45,7 @@ pub fn array_joins(mir: &mut Mir) {
 
 /// The value, the array and the type of its elements.
 fn membership(join: &FilteredJoin, predicate: &ScalarExpr) -> Option<(Side, Side, SqlType)> {
-    let [value, array] = expr::as_call(predicate, "any_eq")? else {
+    let [value, array] = expr::as_call(predicate, KnownFunc::AnyEq)? else {
         return None;
     };
     let (value, array) = join.sides(value, array)?;

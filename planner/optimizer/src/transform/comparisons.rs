@@ -11,7 +11,7 @@ pub use normal_form::normalized;
 
 use crate::mir_mfp::MirMfp;
 use crate::transform::scalars::{parts, unwidened};
-use plan::ScalarExpr;
+use plan::{KnownFunc, ScalarExpr};
 use planner::mir::expr;
 use repr::ColumnType;
 
@@ -66,7 +66,7 @@ impl Inequality {
         expr::disjuncts(predicate.clone(), &mut arms);
         let (tests, others): (Vec<_>, Vec<_>) = arms
             .iter()
-            .partition(|arm| expr::as_call(arm, "is_null").is_some());
+            .partition(|arm| expr::as_call(arm, KnownFunc::IsNull).is_some());
         let [comparison] = others.as_slice() else {
             return None;
         };
@@ -77,7 +77,7 @@ impl Inequality {
         };
         let mut is_open = [false; 2];
         for test in tests {
-            let tested = unwidened(&expr::as_call(test, "is_null")?[0]);
+            let tested = unwidened(&expr::as_call(test, KnownFunc::IsNull)?[0]);
             let operand = [lesser, greater]
                 .iter()
                 .position(|e| unwidened(e) == tested)?;

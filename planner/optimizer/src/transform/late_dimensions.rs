@@ -30,7 +30,7 @@ use crate::transform::join_fusion::{join, join_fusion};
 use crate::transform::scalars::null_safe;
 use crate::transform::{Maintenance, rewrite_outside_recursions};
 use plan::mir::{Id, JoinImplementation};
-use plan::{AggregateExpr, Mir, ScalarExpr};
+use plan::{AggregateExpr, KnownFunc, Mir, ScalarExpr};
 use planner::mir::{boxed, expr};
 
 /// A row of a dimension must have this many partners on average to be worth another Reduce.
@@ -146,7 +146,9 @@ impl<'a> Star<'a> {
             if unique.contains(&k) {
                 let member = |e| if ty.nullable { null_safe(e, &ty.ty) } else { e };
                 classes.push([ScalarExpr::Column(k), late].map(member).into());
-            } else if equal_is_identical(&ty.ty) || expr::as_call(key, "key_canonical").is_some() {
+            } else if equal_is_identical(&ty.ty)
+                || expr::as_call(key, KnownFunc::KeyCanonical).is_some()
+            {
                 (group_key[k], outputs[k]) = (ScalarExpr::null(ty.ty), late);
             }
         }

@@ -14,7 +14,7 @@
 
 use crate::transform::filtered_join::{FilteredJoin, Side, rewrite_joins};
 use crate::transform::scalars::null_safe;
-use plan::{Mir, ScalarExpr};
+use plan::{KnownFunc, Mir, ScalarExpr};
 use planner::mir::expr;
 use repr::SqlType;
 
@@ -37,7 +37,7 @@ pub fn null_safe_joins(mir: &mut Mir) {
 }
 
 fn key(join: &FilteredJoin, predicate: &ScalarExpr) -> Option<(Side, Side)> {
-    let [a, b] = expr::as_call(predicate, "is_not_distinct_from")? else {
+    let [a, b] = expr::as_call(predicate, KnownFunc::IsNotDistinctFrom)? else {
         return None;
     };
     let (mut a, mut b) = join.sides(a, b)?;

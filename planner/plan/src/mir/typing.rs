@@ -1,6 +1,7 @@
 //! Types of the columns of a plan.
 
 use super::Mir;
+use crate::KnownFunc;
 use crate::agg::ExactFloat;
 use crate::agg::{AggregateExpr, AggregateFunc};
 use crate::scalar::ScalarExpr;
@@ -107,10 +108,10 @@ fn forbid_null(e: &ScalarExpr, types: &mut [ColumnType]) {
 /// As [`forbid_null`], where `e` is a condition that holds.
 fn forbid_null_if_true(e: &ScalarExpr, types: &mut [ColumnType]) {
     match e {
-        ScalarExpr::Call { func, args, .. } if func.is("and") => {
+        ScalarExpr::Call { func, args, .. } if func.is(KnownFunc::And) => {
             args.iter().for_each(|arg| forbid_null_if_true(arg, types));
         }
-        ScalarExpr::Call { func, args, .. } if func.is("is_not_null") => {
+        ScalarExpr::Call { func, args, .. } if func.is(KnownFunc::IsNotNull) => {
             forbid_null(&args[0], types)
         }
         other => forbid_null(other, types),

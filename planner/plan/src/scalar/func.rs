@@ -31,6 +31,7 @@ pub mod deferred;
 mod enumeration;
 mod inet;
 mod json;
+mod known;
 mod libraries;
 mod number;
 mod sequence;
@@ -42,6 +43,7 @@ mod uuid;
 
 pub use enumeration::lists_labels;
 pub use json::{JsonRows, RecordColumn};
+pub use known::KnownFunc;
 pub use text::quote::{quote_ident, quote_literal};
 
 /// The result of a function's implementation.
@@ -423,10 +425,9 @@ impl Func {
         self.def.commuted.map(Func::get)
     }
 
-    /// Whether this is the function with that name.
     #[inline]
-    pub fn is(self, name: &str) -> bool {
-        self.def.name == name
+    pub fn is(self, known: KnownFunc) -> bool {
+        self.def.name == known.name()
     }
 }
 

@@ -16,6 +16,7 @@
 
 use super::ScalarExpr;
 use super::eval::{Columns, EvalCtx};
+use crate::KnownFunc;
 use repr::{Datum, RowArena, SqlError, SqlState};
 use smallvec::SmallVec;
 use std::cell::OnceCell;
@@ -45,7 +46,7 @@ impl ScalarExpr {
         let mut copied = 0;
         self.visit_mut_post(&mut |expr| {
             if let ScalarExpr::Call { func, args, .. } = expr
-                && func.is("with_operands")
+                && func.is(KnownFunc::WithOperands)
                 && let Some(mut body) = args.pop()
             {
                 // Calls inside are gone already, so all that is read here are operands of this one.

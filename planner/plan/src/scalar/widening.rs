@@ -38,14 +38,14 @@ impl Widening {
     /// The widening that a function is. Its inverse may round.
     pub fn of(func: Func) -> Option<&'static Widening> {
         let mut all = BETWEEN_INTEGERS.iter().chain(&WITH_ROUNDING_INVERSE);
-        all.find(|widening| func.is(widening.name))
+        all.find(|widening| func.name() == widening.name)
     }
 
     /// The same between integer types only. The inverse gives an equal value, or fails.
     pub fn of_integers(func: Func) -> Option<&'static Widening> {
         BETWEEN_INTEGERS
             .iter()
-            .find(|widening| func.is(widening.name))
+            .find(|widening| func.name() == widening.name)
     }
 
     /// The cast back to the narrower type.

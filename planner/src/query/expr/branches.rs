@@ -13,6 +13,7 @@
 //! Both evaluate only the result that is chosen.
 
 use crate::hir::HirScalar;
+use plan::KnownFunc;
 use repr::{Datum, SqlType};
 use syntax::parse::lex::depth::CASE_CHAIN_MAX;
 
@@ -102,7 +103,7 @@ fn have_distinct_keys(branches: &[Branch]) -> bool {
 
 fn equality((test, _): &Branch) -> Option<&[HirScalar; 2]> {
     match test {
-        HirScalar::Call { func, args, .. } if func.is("eq") => args.first_chunk(),
+        HirScalar::Call { func, args, .. } if func.is(KnownFunc::Eq) => args.first_chunk(),
         _ => None,
     }
 }

@@ -8,6 +8,7 @@
 use crate::hir::{Hir, HirScalar};
 use crate::statement::volatile_calls::asks;
 use crate::types::coerce::Typed;
+use plan::KnownFunc;
 use plan::scalar::Unmaterializable;
 use repr::{Datum, SqlType};
 
@@ -64,7 +65,7 @@ impl Operands {
 
 /// Whether an expression binds operands of its own, so that others cannot be put into it.
 pub(crate) fn binds_operands(expr: &HirScalar) -> bool {
-    expr.any(&mut |e| matches!(e, HirScalar::Call { func, .. } if func.is("with_operands")))
+    expr.any(&mut |e| matches!(e, HirScalar::Call { func, .. } if func.is(KnownFunc::WithOperands)))
 }
 
 /// Whether later stages look for a part of the expression by its place: temporal filters, and
@@ -83,7 +84,7 @@ fn copy_into(expr: &mut HirScalar, operands: &[HirScalar]) {
             *expr = operands[index as usize].clone();
             return;
         }
-        own_body = usize::from(func.is("with_operands"));
+        own_body = usize::from(func.is(KnownFunc::WithOperands));
     }
     for child in expr.children_mut().into_iter().rev().skip(own_body) {
         copy_into(child, operands);

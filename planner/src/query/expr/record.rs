@@ -6,6 +6,7 @@ use crate::query::expr::plan_expr;
 use crate::query::{Ctx, QueryContext};
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
+use plan::KnownFunc;
 use repr::{Datum, SqlError, SqlState, SqlType};
 use syntax::ast::position;
 use syntax::ast::sql::{AccessExpr, Expr, Ident, Spanned};
@@ -51,7 +52,7 @@ pub fn numbered(value: &Typed, i: usize) -> Result<Typed, SqlError> {
     };
     let ty = types[i].clone();
     let expr = match &value.expr {
-        HirScalar::Call { func, args, .. } if func.is("make_record") => args[i].clone(),
+        HirScalar::Call { func, args, .. } if func.is(KnownFunc::MakeRecord) => args[i].clone(),
         record => {
             let index = i32::try_from(i).map_err(|_| SqlError::too_complex())?;
             let index = HirScalar::literal(Datum::Int32(index), SqlType::Int32);

@@ -10,6 +10,7 @@ use crate::query::expr::{self, plan_expr};
 use crate::query::{Ctx, QueryContext};
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
+use plan::KnownFunc;
 use repr::error::Cause;
 use repr::{Datum, SqlError, SqlState, SqlType};
 use syntax::ast::position;
@@ -313,7 +314,7 @@ fn distinct_test(
     let HirScalar::Call { func, mut args, .. } = equal.expr else {
         return Err(unsupported_feature("IS DISTINCT FROM of these types"));
     };
-    if func.is("bpchareq") {
+    if func.is(KnownFunc::BpcharEq) {
         for arg in &mut args {
             let inner = std::mem::replace(arg, HirScalar::bool(true));
             *arg = cast::call("cast_bpchar_to_text", vec![inner], SqlType::Text)?;
@@ -810,12 +811,14 @@ fn row_test(test: &str, row: HirScalar, types: Vec<SqlType>) -> Result<HirScalar
             .collect()
     };
     let is_row =
-        |e: &HirScalar| matches!(e, HirScalar::Call { func, .. } if func.is("make_record"));
+        |e: &HirScalar| matches!(e, HirScalar::Call { func, .. } if func.is(KnownFunc::MakeRecord));
     match row {
-        HirScalar::Call { args, func, .. } if func.is("make_record") => Ok(all_of(each(args))),
+        HirScalar::Call { args, func, .. } if func.is(KnownFunc::MakeRecord) => {
+            Ok(all_of(each(args)))
+        }
         // A row that an outer join may have left out.
         HirScalar::If { cond, then, els }
-            if matches!(&*cond, HirScalar::Call { func, .. } if func.is("is_null"))
+            if matches!(&*cond, HirScalar::Call { func, .. } if func.is(KnownFunc::IsNull))
                 && then.as_literal() == Some(Datum::Null)
                 && is_row(&els) =>
         {

@@ -14,8 +14,8 @@ use crate::hir::{ColumnRef, Hir, HirScalar, JoinKind};
 use crate::lower::inside_right;
 use crate::mir::level::not_yet;
 use crate::query::QueryContext;
-use plan::Func;
 use plan::mir::ColumnOrder;
+use plan::{Func, KnownFunc};
 use repr::{Datum, Feature, SqlError, SqlType};
 pub(super) use syntax::ast::is_asof;
 use syntax::ast::sql::{Expr, Join, JoinConstraint, JoinOperator};
@@ -48,7 +48,7 @@ pub(super) fn plan(
     }
     if let (JoinConstraint::Using(_), None) = (constraint, &match_condition)
         && let Some(HirScalar::Call { func, .. }) = on.last_mut()
-        && func.is("eq")
+        && func.is(KnownFunc::Eq)
     {
         *func = Func::get("ge");
     }

@@ -9,8 +9,8 @@
 //! The fraction or the subscript must be a valid constant. All other calls keep the array.
 
 use crate::hir::{HirAggregate, HirScalar};
-use plan::AggregateFunc;
 use plan::agg::{Percentile, Statistic};
+use plan::{AggregateFunc, KnownFunc};
 use repr::{Datum, SqlType};
 
 /// The aggregate that the expression amounts to.
@@ -51,7 +51,7 @@ pub(super) fn order_statistic(expr: &HirScalar) -> Option<HirAggregate> {
         return None;
     };
     // Arrays that are collected become another dimension, which one subscript does not reach.
-    let is_stacked = func.is("array_get") && fields.last()?.element().is_some();
+    let is_stacked = func.is(KnownFunc::ArrayGet) && fields.last()?.element().is_some();
     (!collected.distinct && !is_stacked).then(|| HirAggregate {
         func: AggregateFunc::OrderStatistic(statistic, ty.clone()),
         expr: collected.expr.clone(),

@@ -25,7 +25,7 @@ use catalog::rules::{CheckRule, GeneratedColumn, Rule};
 use catalog::{Catalog, Item, ItemKind};
 use constraint::Names;
 use foreign_key::ForeignKeyDraft;
-use plan::ScalarExpr;
+use plan::{KnownFunc, ScalarExpr};
 use repr::{ColumnType, Feature, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use syntax::ast::sql::{ColumnOption, Expr, Ident, Spanned, TableConstraint};
 use syntax::ast::{ConstraintNotes, position};
@@ -477,11 +477,11 @@ pub(super) fn is_immutable(value: &ScalarExpr, types: &[ColumnType]) -> bool {
     value.visit(&mut |e| {
         changes |= match e {
             ScalarExpr::Unmaterializable(_) => true,
-            ScalarExpr::Call { func, args, .. } if func.is("cast_to_text") => {
+            ScalarExpr::Call { func, args, .. } if func.is(KnownFunc::CastToText) => {
                 !args.iter().all(|arg| has_one_text(&arg.typ(types).ty))
             }
             ScalarExpr::Call { func, ty, .. }
-                if func.is("cast_from_text") || func.is("text_to_value") =>
+                if func.is(KnownFunc::CastFromText) || func.is(KnownFunc::TextToValue) =>
             {
                 !has_one_text(ty) && !matches!(ty, SqlType::Float32 | SqlType::Float64)
             }

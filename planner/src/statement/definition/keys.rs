@@ -22,7 +22,7 @@ use super::stored::resolve_view;
 use crate::hir::{Hir, HirScalar, JoinKind};
 use crate::names::item_desc;
 use catalog::{Catalog, Item};
-use plan::WindowFunc;
+use plan::{KnownFunc, WindowFunc};
 use repr::Datum;
 
 /// Views and WITH queries are expanded at each use, so their number could grow exponentially.
@@ -332,14 +332,16 @@ impl KeyProof<'_> {
     fn assume(&mut self, predicates: &[HirScalar], columns: &[ColumnFacts]) {
         for predicate in predicates {
             match predicate {
-                HirScalar::Call { func, args, .. } if func.is("and") => self.assume(args, columns),
+                HirScalar::Call { func, args, .. } if func.is(KnownFunc::And) => {
+                    self.assume(args, columns)
+                }
                 HirScalar::Call { func, args, .. } if EQUALITIES.contains(&func.name()) => {
                     if let [left, right] = &self.scalars(args, columns)[..] {
                         self.imply(vec![left.equal], right.equal);
                         self.imply(vec![right.equal], left.equal);
                     }
                 }
-                HirScalar::Call { func, args, .. } if func.is("is_null") => {
+                HirScalar::Call { func, args, .. } if func.is(KnownFunc::IsNull) => {
                     for column in self.scalars(args, columns) {
                         self.imply(vec![], column.equal);
                     }
@@ -441,7 +443,7 @@ fn add_condition_inputs(conditions: &[HirScalar], columns: &[ColumnFacts], input
                 inputs.push(columns[column.index].equal)
             }
             HirScalar::Call { func, args, .. }
-                if func.is("and") || EQUALITIES.contains(&func.name()) =>
+                if func.is(KnownFunc::And) || EQUALITIES.contains(&func.name()) =>
             {
                 add_condition_inputs(args, columns, inputs)
             }

@@ -8,7 +8,7 @@ use crate::statement::{StatementContext, is_session_relation};
 use catalog::lock_mode::RowLockMode;
 use catalog::{Item, Table};
 use plan::mir::Id;
-use plan::{Mir, ScalarExpr};
+use plan::{KnownFunc, Mir, ScalarExpr};
 use repr::{ColumnOrigin, GlobalId, SqlType};
 
 /// The row locks that the session takes before it returns a query's rows.
@@ -183,7 +183,7 @@ pub(super) fn finds_locked(
 
 fn equal(condition: &HirScalar) -> Option<(&HirScalar, &HirScalar)> {
     match condition {
-        HirScalar::Call { func, args, .. } if func.is("eq") => match args.as_slice() {
+        HirScalar::Call { func, args, .. } if func.is(KnownFunc::Eq) => match args.as_slice() {
             [a, b] => Some((a, b)),
             _ => None,
         },

@@ -4,7 +4,7 @@
 //! condition cannot fail, and only whether it is true matters, not whether it is false or NULL.
 
 use super::column::{Column, RowMask};
-use plan::{Func, ScalarExpr};
+use plan::{Func, KnownFunc, ScalarExpr};
 use repr::Datum;
 use std::cmp::Ordering::{self, Equal, Greater, Less};
 
@@ -53,7 +53,7 @@ impl Comparisons {
         let ScalarExpr::Call { func, args, .. } = condition else {
             return false;
         };
-        if func.name() == "and" {
+        if func.is(KnownFunc::And) {
             return args.iter().all(|arg| self.add(arg));
         }
         let Some(accepted) = accepted(*func) else {

@@ -22,7 +22,7 @@ use super::arithmetic::{Arithmetic, Widening};
 use super::comparisons::Comparisons;
 use plan::scalar::EvalCtx;
 use plan::scalar::func::{Func, Kind};
-use plan::{ScalarExpr, guarded};
+use plan::{KnownFunc, ScalarExpr, guarded};
 use repr::{Datum, RowArena, SqlType};
 use std::collections::HashMap;
 use std::hint::select_unpredictable;
@@ -233,7 +233,7 @@ impl Program {
             return slot;
         }
         if let ScalarExpr::Call { func, args, .. } = condition
-            && func.name() == "or"
+            && func.is(KnownFunc::Or)
         {
             let arms = args
                 .iter_mut()

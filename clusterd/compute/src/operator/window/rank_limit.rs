@@ -17,7 +17,7 @@ use super::extent::{constant, value};
 use plan::agg::AggregateFunc;
 use plan::lir::WindowPlan;
 use plan::window::{Operand, ValueFunc};
-use plan::{Mfp, ScalarExpr, WindowFunc};
+use plan::{KnownFunc, Mfp, ScalarExpr, WindowFunc};
 use repr::{Datum, Row};
 
 pub(super) struct RankLimit {
@@ -82,7 +82,7 @@ fn upper_bound(predicate: &ScalarExpr) -> Option<(usize, i64)> {
     let ScalarExpr::Call { func, args, .. } = predicate else {
         return None;
     };
-    if func.is("or") {
+    if func.is(KnownFunc::Or) {
         let mut bounds = args.iter().map(upper_bound);
         let first = bounds.next()??;
         return bounds.try_fold(first, |(column, limit), bound| {

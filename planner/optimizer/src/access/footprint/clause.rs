@@ -2,9 +2,9 @@
 
 use crate::access::Params;
 use catalog::predicate::{Comparison, Operator};
-use plan::ScalarExpr;
 use plan::scalar::EvalCtx;
 use plan::scalar::widening::Widening;
+use plan::{KnownFunc, ScalarExpr};
 use planner::mir::expr;
 use repr::{ColumnType, Datum, Row, RowArena, SqlType};
 use std::sync::Arc;
@@ -167,7 +167,7 @@ pub(super) fn as_column(e: &ScalarExpr) -> Option<usize> {
     match e {
         ScalarExpr::Column(column) => Some(*column),
         ScalarExpr::Call { func, args, .. }
-            if func.is("relabel") || Widening::of_integers(*func).is_some() =>
+            if func.is(KnownFunc::Relabel) || Widening::of_integers(*func).is_some() =>
         {
             as_column(&args[0])
         }

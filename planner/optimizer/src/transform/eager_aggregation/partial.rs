@@ -6,7 +6,7 @@ use crate::transform::scalars::{case, error_of, int8, or_null, place, unless_fai
 use plan::agg::AggregateFunc;
 use plan::mir::Id;
 use plan::scalar::EvalCtx;
-use plan::{AggregateExpr, Mir, ScalarExpr};
+use plan::{AggregateExpr, KnownFunc, Mir, ScalarExpr};
 use planner::mir::{boxed, expr};
 use repr::{Datum, RowArena, SqlType};
 use std::collections::BTreeSet;
@@ -69,7 +69,7 @@ impl Partial {
     /// A key as an expression over the partial results, unless grouping by it could change its value.
     pub fn key(&mut self, key: ScalarExpr) -> Option<ScalarExpr> {
         let ty = key.typ(&self.rows.as_ref()?.types()).ty;
-        if !equal_is_identical(&ty) && expr::as_call(&key, "key_canonical").is_none() {
+        if !equal_is_identical(&ty) && expr::as_call(&key, KnownFunc::KeyCanonical).is_none() {
             return None;
         }
         let column = place(&mut self.keys, or_null(key.clone(), ty.clone()));
@@ -137,7 +137,8 @@ impl Partial {
         let is_grouped = |c: &usize| {
             let column = [ScalarExpr::Column(*c)];
             let is_column = |key: &ScalarExpr| {
-                *key == column[0] || expr::as_call(key, "key_canonical") == Some(&column[..])
+                *key == column[0]
+                    || expr::as_call(key, KnownFunc::KeyCanonical) == Some(&column[..])
             };
             self.keys.iter().any(is_column)
         };

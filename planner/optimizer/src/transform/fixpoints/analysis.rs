@@ -2,7 +2,7 @@
 //! recursion must be reads of bindings. The answers are conservative.
 
 use plan::mir::Id;
-use plan::{Mir, ScalarExpr};
+use plan::{KnownFunc, Mir, ScalarExpr};
 use std::collections::BTreeMap;
 
 /// How a plan depends on the rows of a binding. Each variant promises less than the one before.
@@ -69,7 +69,7 @@ pub fn copies_values(step: &Mir) -> bool {
             ScalarExpr::Column(_) | ScalarExpr::Literal(..) | ScalarExpr::Param(..) => true,
             // Applied twice, it gives the same.
             ScalarExpr::Call { func, args, .. } => {
-                func.is("key_canonical") && args.iter().all(is_copy)
+                func.is(KnownFunc::KeyCanonical) && args.iter().all(is_copy)
             }
             ScalarExpr::If { .. } | ScalarExpr::Unmaterializable(_) => false,
         }

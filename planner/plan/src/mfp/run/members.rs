@@ -1,6 +1,7 @@
 //! Tests whether a value is in a list that is known, `= ANY` and `<> ALL`: the elements are hashed
 //! once, not compared with each row.
 
+use crate::KnownFunc;
 use crate::mfp::{Mfp, TemporalBound};
 use crate::scalar::ScalarExpr;
 use crate::scalar::eval::EvalCtx;
@@ -56,8 +57,8 @@ fn parts(call: &ScalarExpr) -> Option<(&ScalarExpr, ArrayRef<'_>, bool)> {
     let ScalarExpr::Call { func, args, .. } = call else {
         return None;
     };
-    let negated = func.is("all_ne");
-    if !negated && !func.is("any_eq") {
+    let negated = func.is(KnownFunc::AllNe);
+    if !negated && !func.is(KnownFunc::AnyEq) {
         return None;
     }
     let [value, list] = args.as_slice() else {

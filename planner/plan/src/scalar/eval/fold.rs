@@ -3,6 +3,7 @@
 //! Every step keeps the value for every row, NULLs and errors included.
 
 use super::EvalCtx;
+use crate::KnownFunc;
 use crate::guard::guarded;
 use crate::scalar::{Func, ScalarExpr};
 use repr::{Datum, Row, RowArena, SqlType};
@@ -31,7 +32,7 @@ impl ScalarExpr {
     /// The logical negation, written with the opposite function where there is one.
     pub fn negate(self) -> ScalarExpr {
         match self {
-            ScalarExpr::Call { func, mut args, .. } if func.is("not") => args.remove(0),
+            ScalarExpr::Call { func, mut args, .. } if func.is(KnownFunc::Not) => args.remove(0),
             ScalarExpr::Call { func, args, ty } => match func.negation() {
                 Some(opposite) => ScalarExpr::Call {
                     func: opposite,
@@ -56,7 +57,7 @@ impl ScalarExpr {
     /// Splits nested ANDs into their conjuncts.
     pub fn into_conjuncts(self) -> Vec<ScalarExpr> {
         match self {
-            ScalarExpr::Call { func, args, .. } if func.is("and") => args
+            ScalarExpr::Call { func, args, .. } if func.is(KnownFunc::And) => args
                 .into_iter()
                 .flat_map(ScalarExpr::into_conjuncts)
                 .collect(),
@@ -152,7 +153,7 @@ fn fold_not(e: &mut ScalarExpr) {
     let ScalarExpr::Call { func, .. } = &args[0] else {
         return;
     };
-    if func.is("not") || func.negation().is_some() {
+    if func.is(KnownFunc::Not) || func.negation().is_some() {
         *e = args.remove(0).negate();
     }
 }

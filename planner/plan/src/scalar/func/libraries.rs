@@ -51,6 +51,6 @@ impl Func {
             .iter()
             .copied()
             .flatten()
-            .any(|def| self.is(def.name))
+            .any(|def| self.name() == def.name)
     }
 }
