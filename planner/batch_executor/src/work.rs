@@ -3,6 +3,7 @@
 
 use super::{Check, Query};
 use plan::scalar::eval::EvalCtx;
+use repr::error::Cause;
 use repr::{SqlError, SqlState};
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,15 +11,14 @@ use std::sync::atomic::Ordering::Relaxed;
 /// How many rows a pipeline handles between two checks. No attempt is given less work than this.
 pub(super) const CHECK_ROWS: u64 = 1024;
 
-const OUT_OF_WORK: &str = "the query has handled more rows than its attempt may";
-
 /// The error of a query that exceeds [`Limits::work_rows_max`](crate::Limits::work_rows_max).
 pub fn out_of_work() -> SqlError {
-    SqlError::new(SqlState::INTERNAL_ERROR, OUT_OF_WORK)
+    let message = "the query has handled more rows than its attempt may";
+    SqlError::new(SqlState::INTERNAL_ERROR, message).with_cause(Cause::OutOfWork)
 }
 
 pub fn is_out_of_work(error: &SqlError) -> bool {
-    error.sqlstate == SqlState::INTERNAL_ERROR && error.message == OUT_OF_WORK
+    error.cause == Some(Cause::OutOfWork)
 }
 
 pub(super) struct Work {

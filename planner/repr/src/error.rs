@@ -77,6 +77,8 @@ pub enum Cause {
     NoUniqueFunction(String),
     /// An argument of an aggregate calls a window function.
     WindowInAggregate,
+    /// A query has handled more rows than its attempt may, and can run again with a larger limit.
+    OutOfWork,
 }
 
 /// The names that an error about a constraint gives.
