@@ -229,7 +229,7 @@ async fn begin(
     };
     let [mut parsed] = <[Parsed; 1]>::try_from(prepare::parse(&session.attempt(), text)?)
         .map_err(|_| refused())?;
-    let Statement::Subscribe(subscribe) = Arc::make_mut(&mut parsed.statement) else {
+    let Statement::Subscribe(subscribe) = &*parsed.statement else {
         return Err(refused());
     };
     if matches!(subscribe.envelope, Some(SubscribeEnvelope::Upsert(_))) {
@@ -238,14 +238,6 @@ async fn begin(
             "Use the Postgres protocol, or WITHIN TIMESTAMP ORDER BY.",
         ));
     }
-    // The last of equal options counts.
-    let option = |name: &str, value| WithOption {
-        name: name.to_owned(),
-        value: Some(value),
-    };
-    subscribe
-        .options
-        .push(option("resumable", OptionValue::Word("true".to_owned())));
     if subscribe
         .options
         .iter()
@@ -256,9 +248,14 @@ async fn begin(
             "Send the token as Last-Event-ID.",
         ));
     }
-    subscribe
-        .options
-        .extend(after.map(|token| option("resume", OptionValue::String(token.to_string()))));
+    // The last of equal options counts.
+    let option = |name: &str, value| WithOption {
+        name: name.to_owned(),
+        value: Some(value),
+    };
+    let mut options = vec![option("resumable", OptionValue::Word("true".to_owned()))];
+    options.extend(after.map(|token| option("resume", OptionValue::String(token.to_string()))));
+    parsed.statement = subscribe.with_options(options);
     match run_simple(session, parsed).await? {
         Output::Subscribe(subscription) => Ok(*subscription),
         _ => Err(refused()),

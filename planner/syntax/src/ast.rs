@@ -15,6 +15,7 @@ mod plpgsql_block;
 mod policy;
 mod role;
 mod sequence;
+mod subscription;
 mod types;
 
 use catalog::Identity;

@@ -32,7 +32,6 @@ use session::weak_map::WeakMap;
 use session::{Attempt, limits};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use syntax::ast::{QueryStatement, Statement, Subscribe, SubscribeRelation};
 
 /// The size of the first rows of a subscription, and of the memory for computing them.
 pub const FIRST_ROWS_BYTES_MAX: usize = 64 << 20;
@@ -246,32 +245,9 @@ fn parse(attempt: &Attempt<'_>, text: &str) -> Result<Source> {
     let Ok([parsed]) = <[_; 1]>::try_from(prepare::parse(attempt, text)?) else {
         return Err(not_a_query());
     };
-    let relation = match &*parsed.statement {
-        Statement::Query(QueryStatement { query, as_of: None }) => {
-            SubscribeRelation::Query(query.clone())
-        }
-        Statement::Subscribe(Subscribe {
-            relation,
-            envelope: None,
-            options,
-            as_of: None,
-            up_to: None,
-        }) if options.is_empty() => relation.clone(),
-        _ => return Err(not_a_query()),
-    };
-    let subscribe = Subscribe {
-        relation,
-        envelope: None,
-        options: vec![],
-        as_of: None,
-        up_to: None,
-    };
-    Ok(Source::new(
-        Statement::Subscribe(subscribe).into_shared(),
-        parsed.clauses,
-        text,
-        vec![],
-    ))
+    let statement = parsed.statement.plain_subscription();
+    let statement = statement.ok_or_else(not_a_query)?;
+    Ok(Source::new(statement, parsed.clauses, text, vec![]))
 }
 
 fn not_a_query() -> SqlError {
