@@ -210,18 +210,18 @@ impl FormationContext {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn record_meeting(&self, meeting: FounderHello) {
+    fn record_hello(&self, hello: FounderHello) {
         let clock = &self.host.clock;
-        let ahead = too_far_ahead(meeting.wall_us, clock.wall_us());
+        let ahead = too_far_ahead(hello.wall_us, clock.wall_us());
         self.state()
             .formation
-            .record_meeting(clock.now(), meeting, ahead);
+            .record_hello(clock.now(), hello, ahead);
         self.changed.notify_one();
     }
 
-    fn meeting(&self) -> FounderHello {
+    fn hello(&self) -> FounderHello {
         let clock = &self.host.clock;
-        self.state().formation.meeting(clock.now(), clock.wall_us())
+        self.state().formation.hello(clock.now(), clock.wall_us())
     }
 
     fn answer(&self, request: JoinRequest) -> Result<Bytes, String> {
@@ -232,9 +232,9 @@ impl FormationContext {
                 if !said.is_proven(binding, &self.hash, Role::Asking) {
                     return Err("its token is not the one of this node".to_owned());
                 }
-                let meeting = said.decode().map_err(|error| error.to_string())?;
-                self.record_meeting(meeting);
-                let reply = MeetReply::Meeting(self.meeting());
+                let hello = said.decode().map_err(|error| error.to_string())?;
+                self.record_hello(hello);
+                let reply = MeetReply::Hello(self.hello());
                 let said = Authenticated::new(&reply, binding, &self.hash, Role::Answering);
                 Ok(wire::encode(&Reply::Met(said)).into())
             }
@@ -266,7 +266,7 @@ impl FormationContext {
         let connection = listener.dial(at).await;
         let connection = connection.map_err(|error| error.to_string())?;
         let binding = connection.binding();
-        let said = Authenticated::new(&self.meeting(), binding, &self.hash, Role::Asking);
+        let said = Authenticated::new(&self.hello(), binding, &self.hash, Role::Asking);
         let answer = connection
             .ask(&wire::encode(&BootstrapRequest::Meet(said)))
             .await;
@@ -284,8 +284,8 @@ impl FormationContext {
             return Err("its token is not the one of this node".to_owned());
         }
         let outcome = match said.decode().map_err(unreadable)? {
-            MeetReply::Meeting(meeting) => {
-                self.record_meeting(meeting);
+            MeetReply::Hello(hello) => {
+                self.record_hello(hello);
                 return Ok(());
             }
             MeetReply::Admitted(admitted) => Outcome::Admitted(admitted, address.to_owned()),

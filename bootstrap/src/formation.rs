@@ -113,7 +113,7 @@ impl Formation {
 
     /// Takes in what a founder with the token has sent. `ahead`: how far its clock is ahead of this
     /// node's, if that is too far.
-    pub(crate) fn record_meeting(
+    pub(crate) fn record_hello(
         &mut self,
         now: Instant,
         said: FounderHello,
@@ -151,7 +151,7 @@ impl Formation {
     }
 
     /// The message for other founders. `wall_us`: this node's clock.
-    pub(crate) fn meeting(&self, now: Instant, wall_us: u64) -> FounderHello {
+    pub(crate) fn hello(&self, now: Instant, wall_us: u64) -> FounderHello {
         FounderHello {
             me: self.me.clone(),
             process: self.process,

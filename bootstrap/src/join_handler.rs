@@ -152,12 +152,12 @@ impl MemberJoinHandler {
         if !said.is_proven(binding, hash, Role::Asking) {
             return Err("this node is in an environment, which was formed with another token: ask one of its nodes for a token to join it, with clusterd token new --sql-addr".to_owned());
         }
-        let meeting: FounderHello = said.decode().map_err(|error| error.to_string())?;
-        let reply = match self.founder(&meeting.me.public_key) {
+        let hello: FounderHello = said.decode().map_err(|error| error.to_string())?;
+        let reply = match self.founder(&hello.me.public_key) {
             Some(admitted) => MeetReply::Admitted(admitted),
             None => {
-                if self.may_log(from, &meeting.me.address) {
-                    tracing::warn!(address = %meeting.me.address, "a node with the token of the founders, but none of their keys, was refused");
+                if self.may_log(from, &hello.me.address) {
+                    tracing::warn!(address = %hello.me.address, "a node with the token of the founders, but none of their keys, was refused");
                 }
                 MeetReply::Void(format!(
                     "environment {:032x} was formed with this token by {} nodes, and this one is none of them (or its disk was emptied since): the token is void. \

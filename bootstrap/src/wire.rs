@@ -74,7 +74,7 @@ pub(crate) struct Founder {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum MeetReply {
-    Meeting(FounderHello),
+    Hello(FounderHello),
     /// The environment is formed, and the asking node is one of its founders.
     Admitted(Admitted),
     /// The environment is formed without the asking node.
@@ -229,7 +229,7 @@ mod tests {
         golden(&Reply::Admitted(admitted()), &format!("0302{inside}"));
         golden(&MeetReply::Admitted(admitted()), &format!("0301{inside}"));
         golden(&MeetReply::Void("no".to_owned()), "0302026e6f");
-        let meeting = FounderHello {
+        let hello = FounderHello {
             me: founder(),
             process: 9,
             expect: 3,
@@ -239,10 +239,7 @@ mod tests {
         };
         let founder_bytes = "02040503613a31";
         let meeting_bytes = format!("{founder_bytes}090301{founder_bytes}0107");
-        golden(
-            &MeetReply::Meeting(meeting),
-            &format!("0300{meeting_bytes}"),
-        );
+        golden(&MeetReply::Hello(hello), &format!("0300{meeting_bytes}"));
         let candidate = Candidate {
             public_key: vec![4, 5],
             address: "a:1".to_owned(),

@@ -22,10 +22,10 @@ fn start() -> Instant {
 fn meet_all(nodes: &mut [Formation], now: Instant) {
     for asking in 0..nodes.len() {
         for answering in 0..nodes.len() {
-            let question = nodes[asking].meeting(now, 0);
-            nodes[answering].record_meeting(now, question, None);
-            let answer = nodes[answering].meeting(now, 0);
-            nodes[asking].record_meeting(now, answer, None);
+            let question = nodes[asking].hello(now, 0);
+            nodes[answering].record_hello(now, question, None);
+            let answer = nodes[answering].hello(now, 0);
+            nodes[asking].record_hello(now, answer, None);
         }
     }
 }
@@ -127,7 +127,7 @@ fn a_founder_that_has_not_agreed_yet_is_not_called_exchanged() {
 fn a_disk_that_was_emptied_is_another_node() {
     // Before anything is agreed, the node with the new key replaces the one with the old key.
     let mut nodes = [node(1, 2), node(2, 2)];
-    nodes[0].record_meeting(start(), nodes[1].meeting(start(), 0), None);
+    nodes[0].record_hello(start(), nodes[1].hello(start(), 0), None);
     let mut emptied = founder(9);
     emptied.address = "n2:1".to_owned();
     nodes[1] = Formation::new(emptied, 9, 2, None);
@@ -148,7 +148,7 @@ fn a_disk_that_was_emptied_is_another_node() {
 fn a_copied_directory_is_noticed() {
     let mut one = node(1, 2);
     let copy = Formation::new(founder(1), 77, 2, None);
-    one.record_meeting(start(), copy.meeting(start(), 0), None);
+    one.record_hello(start(), copy.hello(start(), 0), None);
     assert!(matches!(
         one.step(start()),
         Step::Fail(Failure::Copy { .. })
@@ -162,7 +162,7 @@ fn whoever_is_silent_is_gone_unless_it_has_agreed() {
     meet_all(&mut nodes, start());
     let later = start() + SILENCE_MAX + Duration::from_secs(1);
     assert_eq!(nodes[0].step(later), Step::Wait);
-    assert_eq!(nodes[0].meeting(later, 0).met.len(), 1);
+    assert_eq!(nodes[0].hello(later, 0).met.len(), 1);
     agree_all(&mut nodes, start());
     meet_all(&mut nodes, start());
     assert!(matches!(nodes[0].step(later), Step::Found(_)));
@@ -200,12 +200,12 @@ fn split_starts_never_make_two_environments_of_one_node() {
                 cut.clear();
                 meet_all(&mut world, now);
             } else if !cut.contains(&(a, b)) {
-                let question = world[a as usize].meeting(now, 0);
-                world[b as usize].record_meeting(now, question, None);
+                let question = world[a as usize].hello(now, 0);
+                world[b as usize].record_hello(now, question, None);
                 // The answer may be lost.
                 if !cut.contains(&(b, a)) {
-                    let answer = world[b as usize].meeting(now, 0);
-                    world[a as usize].record_meeting(now, answer, None);
+                    let answer = world[b as usize].hello(now, 0);
+                    world[a as usize].record_hello(now, answer, None);
                 }
             }
             for node in &mut world {
@@ -235,9 +235,9 @@ fn a_founder_whose_clock_is_an_hour_ahead_has_to_set_it_right() {
     let meet_all = |nodes: &mut [Formation], clocks: &[u64]| {
         for (asking, answering) in [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)] {
             if nodes.len() > asking.max(answering) {
-                let said = nodes[asking].meeting(start(), clocks[asking]);
+                let said = nodes[asking].hello(start(), clocks[asking]);
                 let ahead = crate::apart::too_far_ahead(clocks[asking], clocks[answering]);
-                nodes[answering].record_meeting(start(), said, ahead);
+                nodes[answering].record_hello(start(), said, ahead);
             }
         }
     };

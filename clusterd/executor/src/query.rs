@@ -237,7 +237,7 @@ fn scan_rows(
 ) -> Result<ScannedRows, Failure> {
     let bound = bind_reads(attempt, exec, params, point, None)?;
     let mfp = match bound.path {
-        BoundPath::Interpret { mir, .. } => row_by_row(&mir),
+        BoundPath::Batch { mir, .. } => row_by_row(&mir),
         _ => None,
     };
     let (Some(mfp), Some(shard)) = (mfp, exec.shards.first()) else {
@@ -483,7 +483,7 @@ fn finish(
         Answer::Streamed(finished) => return Ok(Answer::Streamed(finished)),
     };
     let finished = match exec.path {
-        SelectPath::Constant { .. } | SelectPath::Lookup { .. } | SelectPath::Interpret { .. } => {
+        SelectPath::Constant { .. } | SelectPath::Lookup { .. } | SelectPath::Batch { .. } => {
             finishing.finish_in_order(rows)?
         }
         SelectPath::Peek { .. } | SelectPath::Dataflow { .. } => finishing.finish(rows)?,

@@ -82,7 +82,7 @@ struct ReplicaContext {
     host: Host,
     transport: Arc<dyn Transport>,
     memory: Option<Arc<NodeMemory>>,
-    standings: BuildAdmission,
+    admission: BuildAdmission,
     process: ArcSwapOption<Process>,
     health: Health,
     env: Arc<Env>,
@@ -137,7 +137,7 @@ impl ReplicaContext {
         // The limit may have changed before the process was stored in the context.
         process
             .handle
-            .set_memory_bytes_max(self.standings.limit_bytes());
+            .set_memory_bytes_max(self.admission.limit_bytes());
         self.health.set_waiting(None);
         Ok((ProcessGuard(process), links))
     }
@@ -197,7 +197,7 @@ impl HostedReplica {
                 Arc::new(CheckpointStore::new(memory.views(), env, &topology, index))
             }),
             memory: memory.clone(),
-            standings: BuildAdmission::new(
+            admission: BuildAdmission::new(
                 memory,
                 storage.clone(),
                 topology.cluster,
@@ -245,7 +245,7 @@ impl HostedReplica {
     }
 
     pub fn set_memory_bytes_max(&self, bytes_max: Option<u64>) {
-        self.context.standings.set_limit(bytes_max);
+        self.context.admission.set_limit(bytes_max);
         if let Some(process) = self.process() {
             process.handle.set_memory_bytes_max(bytes_max);
         }

@@ -395,14 +395,14 @@ impl Engine {
         self.command_as(command, BuildPolicy::Free)
     }
 
-    fn command_as(&mut self, command: Command, standing: BuildPolicy) -> u64 {
+    fn command_as(&mut self, command: Command, policy: BuildPolicy) -> u64 {
         self.seq += 1;
         let numbered = Numbered {
             epoch: self.epoch,
             seq: self.seq,
             command,
         };
-        self.replica.send_as(numbered, standing);
+        self.replica.send_as(numbered, policy);
         self.seq
     }
 
@@ -431,7 +431,7 @@ impl Engine {
     }
 
     /// Like [`Engine::create`]; `standing` says whether and when the dataflow is built.
-    pub fn create_as(&mut self, mut dataflow: Dataflow, as_of: Timestamp, standing: BuildPolicy) {
+    pub fn create_as(&mut self, mut dataflow: Dataflow, as_of: Timestamp, policy: BuildPolicy) {
         dataflow.as_of = Some(as_of);
         let id = dataflow.exports[0].id;
         let create = Command::CreateDataflow {
@@ -439,7 +439,7 @@ impl Engine {
             hash: id.0,
             dataflow: Arc::new(dataflow),
         };
-        self.command_as(create, standing);
+        self.command_as(create, policy);
     }
 
     /// Commits at the current upper and advances it.

@@ -88,7 +88,7 @@ pub(super) fn look_up_in_index(
     params: &Params,
     point: &ReadPoint,
 ) -> Option<Rows> {
-    let SelectPath::Interpret { inputs, .. } = &exec.path else {
+    let SelectPath::Batch { inputs, .. } = &exec.path else {
         return None;
     };
     let input = inputs.values().next()?;

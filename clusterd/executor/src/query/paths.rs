@@ -49,7 +49,7 @@ pub async fn estimated_paths(
         return Ok(vec![]);
     };
     bound.fix_time(point.ts);
-    let BoundPath::Interpret { mir, inputs } = &bound.path else {
+    let BoundPath::Batch { mir, inputs } = &bound.path else {
         return Ok(vec![]);
     };
     // Only a run has the rows of system relations.

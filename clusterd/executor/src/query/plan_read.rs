@@ -72,7 +72,7 @@ impl PlanRead<'_> {
                 let rows = lookup::look_up(attempt, &view, (shard, space), &keys, &mfp, bytes_max);
                 Ok(Answer::Memory(rows?))
             }
-            BoundPath::Interpret { mir, inputs } => {
+            BoundPath::Batch { mir, inputs } => {
                 Box::pin(self.interpret(attempt, &mir, &inputs, &view, &read_before)).await
             }
             BoundPath::Peek { keys, .. } if keys.is_empty() => Ok(Answer::Memory(vec![])),

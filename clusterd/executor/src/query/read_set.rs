@@ -36,7 +36,7 @@ pub(super) fn remember_reads(
         }
         _ if Bug::ViewReadsUnchecked.is_active() && !exec.arrangements().is_empty() => {}
         BoundPath::Constant { .. }
-        | BoundPath::Interpret { .. }
+        | BoundPath::Batch { .. }
         | BoundPath::Peek { .. }
         | BoundPath::Dataflow { .. } => remember_footprint(txn, exec, params, point),
     }

@@ -34,7 +34,7 @@ pub async fn read_written(
     point: &ReadPoint,
     bytes_max: Option<usize>,
 ) -> std::result::Result<WrittenRows, Failure> {
-    let Some(bytes_max) = bytes_max.filter(|_| matches!(exec.path, SelectPath::Interpret { .. }))
+    let Some(bytes_max) = bytes_max.filter(|_| matches!(exec.path, SelectPath::Batch { .. }))
     else {
         return read_rows(attempt, exec, params, point, None)
             .await

@@ -303,7 +303,7 @@ fn optimize(definition: &Definition, adapter: &Adapter) -> Result<Option<(Mir, Q
         rows_max: None,
     };
     let exec = optimize_interpreted(Mir::clone(&definition.query), &oracle, &options)?;
-    let Some(SelectPath::Interpret { mir, inputs }) = exec.map(|exec| exec.path) else {
+    let Some(SelectPath::Batch { mir, inputs }) = exec.map(|exec| exec.path) else {
         return Ok(None);
     };
     Ok(Some((

@@ -314,7 +314,7 @@ fn explain_inputs(
     let served = match &exec.path {
         SelectPath::Constant { .. } => "constant".to_owned(),
         SelectPath::Lookup { .. } => "key lookup in the gateway's storage".to_owned(),
-        SelectPath::Interpret { .. } | SelectPath::Peek { .. } => match &exec.arrangements()[..] {
+        SelectPath::Batch { .. } | SelectPath::Peek { .. } => match &exec.arrangements()[..] {
             [] => "the gateway's storage".to_owned(),
             all @ [(_, cluster), ..] => {
                 for (export, _) in all {

@@ -22,7 +22,7 @@ pub type Responses = Arc<dyn Fn(Response) + Send + Sync>;
 /// The sessions of one replica. Only the last one is active.
 pub struct Sessions {
     current: Mutex<Current>,
-    standings: BuildAdmission,
+    admission: BuildAdmission,
 }
 
 /// Why a leader is refused.
@@ -63,10 +63,10 @@ pub struct Session {
 }
 
 impl Sessions {
-    pub fn new(standings: BuildAdmission) -> Arc<Sessions> {
+    pub fn new(admission: BuildAdmission) -> Arc<Sessions> {
         Arc::new(Sessions {
             current: Mutex::default(),
-            standings,
+            admission,
         })
     }
 
@@ -151,7 +151,7 @@ impl Sessions {
         if let ProcessOrder::Command { numbered, .. } = &order {
             current.epoch = numbered.epoch;
             current.note(numbered);
-            if let BuildPolicy::Refused(error) = self.standings.of(&numbered.command) {
+            if let BuildPolicy::Refused(error) = self.admission.of(&numbered.command) {
                 veto = Some(error);
             }
         }
@@ -214,9 +214,9 @@ impl Session {
         let counts = current.number == self.number && current.epoch == numbered.epoch;
         if counts {
             current.note(&numbered);
-            let standing = self.sessions.standings.of(&numbered.command);
+            let policy = self.sessions.admission.of(&numbered.command);
             // Under the lock, so that workers never see commands of two sessions interleaved.
-            self.handle.send_as(numbered, standing);
+            self.handle.send_as(numbered, policy);
         }
         counts
     }

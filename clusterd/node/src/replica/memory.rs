@@ -109,7 +109,7 @@ impl NodeMemory {
 
     /// Whether and when a dataflow is built. `table_bytes`: size of the tables that it reads;
     /// `others`: the CLUSTER's other dataflows.
-    pub fn standing(
+    pub fn build_policy(
         &self,
         build: Build,
         cluster_limit: Option<u64>,
@@ -394,7 +394,7 @@ impl BuildAdmission {
         };
         let tables = shards.iter().filter_map(|shard| state.shard(*shard));
         let table_bytes = tables.map(|shard| shard.bytes()).sum();
-        memory.standing(
+        memory.build_policy(
             build,
             self.limit_bytes(),
             self.processes,

@@ -39,7 +39,7 @@ pub struct Process {
     checkpoints: Option<Arc<CheckpointStore>>,
     /// Changes of subscriptions by session, until the leader opens the stream for them.
     unfetched: Mutex<BTreeMap<u64, Batches>>,
-    standings: BuildAdmission,
+    admission: BuildAdmission,
 }
 
 impl Process {
@@ -53,7 +53,7 @@ impl Process {
         let ReplicaContext {
             storage,
             host,
-            standings,
+            admission,
             topology,
             ..
         } = context;
@@ -61,7 +61,7 @@ impl Process {
         let views = memory.map(|memory| memory.views());
         let config = ReplicaConfig {
             workers: topology.workers as usize,
-            memory_bytes_max: standings.limit_bytes(),
+            memory_bytes_max: admission.limit_bytes(),
             node_memory_bytes: memory.map_or(0, |memory| memory.cluster_limit()),
             storage: views.map(|views| views.storage()),
             // With a budget of zero every view is on disk, even one that has no row on worker 0.
@@ -69,7 +69,7 @@ impl Process {
             ..ReplicaConfig::default()
         };
         let (state, listener) = storage.listen();
-        let sessions = Sessions::new(standings.clone());
+        let sessions = Sessions::new(admission.clone());
         let (responses, store) = (Arc::clone(&sessions), context.checkpoints.clone());
         let respond = move |response| {
             if let (Response::DataflowFailed { id, error, .. }, Some(store)) = (&response, &store) {
@@ -99,7 +99,7 @@ impl Process {
             sessions,
             feed,
             unfetched: Mutex::default(),
-            standings: standings.clone(),
+            admission: admission.clone(),
         };
         Ok((Arc::new(process), links))
     }
@@ -125,7 +125,7 @@ impl Process {
         Running {
             cluster: self.topology.cluster,
             processes: self.topology.nodes.len(),
-            limit_bytes: self.standings.limit_bytes(),
+            limit_bytes: self.admission.limit_bytes(),
             uses: self.handle.dataflows(),
             given_up: self.handle.take_given_up(),
         }
@@ -192,7 +192,7 @@ impl Process {
 
     /// See [`Sessions::obey`].
     pub(super) fn obey(&self, order: ProcessOrder) {
-        self.standings.note(&order);
+        self.admission.note(&order);
         self.sessions.obey(&self.handle, order);
         self.checkpoints
             .iter()

@@ -199,7 +199,7 @@ impl CompiledCheck {
 
 /// The query as a block over each row of the relation, if it is one.
 fn block_over(exec: &SelectExec, relation: GlobalId) -> Option<Mfp> {
-    let SelectPath::Interpret { mir, .. } = &exec.path else {
+    let SelectPath::Batch { mir, .. } = &exec.path else {
         return None;
     };
     let (block, base) = Mfp::extract_from(mir);
@@ -430,7 +430,7 @@ impl Compiled {
                     SelectPath::Constant { rows } => {
                         rows.as_ref().is_ok_and(|rows| rows.len() <= SMALL_ROWS)
                     }
-                    SelectPath::Interpret { mir, .. } => is_small(mir),
+                    SelectPath::Batch { mir, .. } => is_small(mir),
                     SelectPath::Lookup { .. }
                     | SelectPath::Peek { .. }
                     | SelectPath::Dataflow { .. } => false,
@@ -457,7 +457,7 @@ impl Compiled {
                     && d.reads_no_relation()
                     && matches!(
                         d.exec.path,
-                        SelectPath::Constant { .. } | SelectPath::Interpret { .. }
+                        SelectPath::Constant { .. } | SelectPath::Batch { .. }
                     )
             }
             Compiled::Select(_) | Compiled::With(_) | Compiled::Plan(_) => false,

@@ -21,7 +21,7 @@ pub struct ValuesRow {
 impl ValuesRow {
     /// `None` unless the plan computes exactly one row, cheaply and without the catalog.
     pub fn of(exec: &SelectExec) -> Option<ValuesRow> {
-        let SelectPath::Interpret { mir, .. } = &exec.path else {
+        let SelectPath::Batch { mir, .. } = &exec.path else {
             return None;
         };
         if !is_small(mir) || exec.looks_into_catalog() {
@@ -81,7 +81,7 @@ mod tests {
         let mir = Arc::new(Mir::Map { input, scalars });
         ValuesRow::of(&SelectExec {
             footprint: Default::default(),
-            path: SelectPath::Interpret {
+            path: SelectPath::Batch {
                 mir,
                 inputs: Arc::default(),
             },

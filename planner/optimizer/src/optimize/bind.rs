@@ -29,7 +29,7 @@ pub enum BoundPath {
     Constant {
         rows: Result<Vec<(Row, Diff)>, SqlError>,
     },
-    Interpret {
+    Batch {
         mir: Arc<Mir>,
         inputs: Arc<QueryInputs>,
     },
@@ -73,7 +73,7 @@ impl SelectExec {
         }
         let path = match &self.path {
             SelectPath::Constant { rows } => BoundPath::Constant { rows: rows.clone() },
-            SelectPath::Interpret { mir, inputs } => BoundPath::Interpret {
+            SelectPath::Batch { mir, inputs } => BoundPath::Batch {
                 mir: bind_mir(mir, params),
                 inputs: Arc::clone(inputs),
             },
@@ -127,7 +127,7 @@ impl BoundSelect {
     pub fn fix_time(&mut self, time: Timestamp) {
         match &mut self.path {
             BoundPath::Constant { .. } => {}
-            BoundPath::Interpret { mir, .. } => {
+            BoundPath::Batch { mir, .. } => {
                 if reads_time(mir) {
                     Arc::make_mut(mir).visit_mut_post(&mut |node| {
                         planner::mir::visit_scalars_mut(node, &mut |e| e.fix_time(time));

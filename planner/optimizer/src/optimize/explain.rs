@@ -71,7 +71,7 @@ pub fn explain_annotated(exec: &SelectExec, names: &dyn Names, notes: &Notes<'_>
                 arity.unwrap_or(exec.finishing.project.len()),
             )
         }
-        SelectPath::Interpret { mir, .. } => {
+        SelectPath::Batch { mir, .. } => {
             let body = PlanText::of_mir(mir, names).annotated(notes.operator);
             (headed("Run once", &body), mir.arity())
         }

@@ -14,8 +14,8 @@
 //! ```text
 //! SELECT * FROM t WHERE id = $1              Lookup
 //! SELECT * FROM mv WHERE k = 1               Peek
-//! SELECT * FROM mv ORDER BY k LIMIT 10       Interpret
-//! SELECT k, count(*) FROM t GROUP BY k       Interpret
+//! SELECT * FROM mv ORDER BY k LIMIT 10       Batch
+//! SELECT k, count(*) FROM t GROUP BY k       Batch
 //! ```
 //!
 //! An interpreted plan is run by crate `batch_executor` on the session's node, which chooses among
@@ -114,7 +114,7 @@ pub enum SelectPath {
         rows: Result<Vec<(Row, Diff)>, SqlError>,
     },
     /// An optimized plan for crate `batch_executor`.
-    Interpret {
+    Batch {
         mir: Arc<Mir>,
         inputs: Arc<QueryInputs>,
     },
@@ -272,7 +272,7 @@ impl SelectExec {
                 let rows = rows.iter().flatten();
                 rows.map(|(row, _)| row.byte_len() + size_of::<Row>()).sum()
             }
-            SelectPath::Interpret { mir, .. } => encode(0, &**mir).len(),
+            SelectPath::Batch { mir, .. } => encode(0, &**mir).len(),
             SelectPath::Lookup { mfp, .. } | SelectPath::Peek { mfp, .. } => {
                 encode(0, &**mfp).len()
             }
@@ -285,7 +285,7 @@ impl SelectExec {
     /// The arrangements that the plan reads by itself, without a dataflow.
     pub fn arrangements(&self) -> Vec<(GlobalId, ClusterId)> {
         match &self.path {
-            SelectPath::Interpret { inputs, .. } => {
+            SelectPath::Batch { inputs, .. } => {
                 let all = inputs.values().flat_map(|input| &input.arrangements);
                 all.map(|of| (of.export, of.cluster)).collect()
             }
@@ -303,7 +303,7 @@ impl SelectExec {
     /// The table and the plan of a query that only filters and maps the rows of that table, and does
     /// not look up whole keys.
     pub fn filtered_table(&self) -> Option<(ShardId, &Mir)> {
-        let SelectPath::Interpret { mir, inputs } = &self.path else {
+        let SelectPath::Batch { mir, inputs } = &self.path else {
             return None;
         };
         let input = inputs.values().next().filter(|_| is_row_by_row(mir))?;
@@ -315,7 +315,7 @@ impl SelectExec {
     /// reading a system relation.
     pub fn looks_into_catalog(&self) -> bool {
         match &self.path {
-            SelectPath::Interpret { mir, .. } => reads_catalog(mir),
+            SelectPath::Batch { mir, .. } => reads_catalog(mir),
             SelectPath::Constant { .. }
             | SelectPath::Lookup { .. }
             | SelectPath::Peek { .. }
@@ -501,7 +501,7 @@ impl<'a> Chooser<'a> {
         };
         let inputs = Arc::new(query_inputs(&mir, self.catalog, &arrangements));
         let mir = Arc::new(mir);
-        Ok(self.exec(SelectPath::Interpret { mir, inputs }, reads))
+        Ok(self.exec(SelectPath::Batch { mir, inputs }, reads))
     }
 
     /// Pushes the row limit into the plan, if there is one.

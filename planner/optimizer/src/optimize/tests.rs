@@ -171,7 +171,7 @@ impl TestCatalog {
         let stored = |id: &GlobalId| self.relations.0[id].rows.to_vec();
         match &bound.path {
             BoundPath::Constant { rows } => rows.clone().unwrap(),
-            BoundPath::Interpret { mir, inputs } => {
+            BoundPath::Batch { mir, inputs } => {
                 let is_readable = |id: &GlobalId| {
                     inputs[id].stored.is_some() || !inputs[id].arrangements.is_empty()
                 };
@@ -391,7 +391,7 @@ fn every_path_answers_as_the_interpreter() {
         }
         let name = match &bound.path {
             BoundPath::Constant { .. } => "constant",
-            BoundPath::Interpret { .. } => "interpret",
+            BoundPath::Batch { .. } => "interpret",
             BoundPath::Lookup { .. } => "lookup",
             BoundPath::Peek { .. } => "peek",
             BoundPath::Dataflow { .. } => "dataflow",
@@ -431,7 +431,7 @@ fn a_table_is_looked_up_by_a_whole_key() {
             BoundPath::Lookup {
                 space, keys, mfp, ..
             } => Some((space, keys, mfp.predicates.len())),
-            BoundPath::Interpret { .. } => None,
+            BoundPath::Batch { .. } => None,
             other => panic!("{other:?}"),
         }
     };

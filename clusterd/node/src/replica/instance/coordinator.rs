@@ -66,9 +66,9 @@ async fn run_instance(
     let (queues, queued): (Vec<_>, Vec<_>) =
         others.iter().map(|_| mpsc::unbounded_channel()).unzip();
     let (writers, reports): (Vec<_>, Vec<_>) = queues.iter().cloned().map(link_writer).unzip();
-    let (storage, standings) = (context.storage.clone(), context.standings.clone());
+    let (storage, admission) = (context.storage.clone(), context.admission.clone());
     let (process, links) = start_process(context, (open, common), move |order| {
-        standings.note(order);
+        admission.note(order);
         let applied = storage.view().applied();
         for queue in &queues {
             // Without a receiver the instance has ended.
@@ -202,7 +202,7 @@ async fn accepted(context: &ReplicaContext, other: &OrderStream) -> Result<Check
         } => {
             suspects
                 .into_iter()
-                .for_each(|id| context.standings.suspect(id));
+                .for_each(|id| context.admission.suspect(id));
             Ok(checkpoints)
         }
         FromProcess::Declined { reason } => Err(InstanceError::Declined {

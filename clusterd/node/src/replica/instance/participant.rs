@@ -77,7 +77,7 @@ async fn accept(
             .collect();
         first
             .send(&FromProcess::Accepted {
-                suspects: context.standings.suspects(),
+                suspects: context.admission.suspects(),
                 checkpoints,
             })
             .await?;
