@@ -336,8 +336,8 @@ impl Scope {
         relations.any(|r| Some(r) != first)
     }
 
-    /// The text that means a column of this scope and, where possible, still means it when other
-    /// relations get a column of its name; none if no text does.
+    /// A SQL reference to a column of this scope, or `None` if no reference resolves to it. The reference is
+    /// qualified where possible, so that it stays valid when another relation gets a column of that name.
     pub fn text_of(&self, index: usize, with_schema: bool) -> Option<String> {
         let column = &self.columns[index];
         let name = quote(&column.name);

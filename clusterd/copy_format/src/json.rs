@@ -8,11 +8,11 @@ use repr::json::{Part, PartKind, Parts, check_text, escape_into};
 use repr::{CompositeType, Datum, Row, SqlError, SqlState, SqlType};
 use std::borrow::Cow;
 
-/// A value of a format that has nested ones.
+/// A value of a format that also has nested values, such as JSON or Parquet.
 #[derive(Clone)]
 pub enum Value<'a> {
     Null,
-    /// As SQL reads it.
+    /// The text form of a SQL value.
     Text(Cow<'a, str>),
     /// Valid JSON.
     Json(Cow<'a, str>),

@@ -329,7 +329,7 @@ fn catalog_ops(
             attempt.messages.planner_notices(&create.notices);
             let mut ops = match create.replaces {
                 Some(_) => {
-                    // The new plans of its readers need its new barrier.
+                    // Readers of the view are planned again, and must see the view's new security barrier.
                     let mut catalog = Catalog::clone(catalog);
                     if let Some(security) = &create.security {
                         catalog.set_security(create.item.id, security);

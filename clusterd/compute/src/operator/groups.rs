@@ -220,7 +220,8 @@ impl<L: GroupLogic> GroupOperator<L> {
         // Until the frontier has passed the floor, the input may be a mixture of several times.
         let floor = self.floor.get();
         let upper = frontier.map(|time| if time > floor { time } else { 0 });
-        // A pass keeps the changes of a group in memory, but for those of its first time.
+        // A pass holds a group's changes in memory, except those at its first timestamp. So it ends
+        // before a later timestamp with many changes.
         let upper = upper
             .into_iter()
             .chain(self.input.later_large_time(floor))

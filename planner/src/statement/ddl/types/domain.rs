@@ -228,7 +228,7 @@ pub struct DomainScan {
     /// Tables with their columns of the domain.
     pub columns: Vec<(GlobalId, usize)>,
     pub is_not_null: bool,
-    /// Over the value.
+    /// The condition that each value must meet. The value is its only column.
     pub condition: ScalarExpr,
 }
 
