@@ -27,6 +27,8 @@ name=clusterd-$version-$machine
 mkdir "$stage/$name"
 install -m 755 -s "$binary" "$stage/$name/clusterd"
 install -m 644 README.md CHANGELOG.md LICENSE clusterd/package/clusterd.service clusterd/package/clusterd.env "$stage/$name"
+mkdir "$stage/$name/completions"
+for shell in bash zsh fish; do "$binary" completions $shell >"$stage/$name/completions/clusterd.$shell"; done
 tar -C "$stage" --owner=0 --group=0 -czf "$out/$name.tar.gz" "$name"
 echo "$out/$name.tar.gz"
 
@@ -40,6 +42,9 @@ root=$stage/deb
 install -D -m 755 "$stage/$name/clusterd" "$root/usr/bin/clusterd"
 install -D -m 644 clusterd/package/clusterd.service "$root/lib/systemd/system/clusterd.service"
 install -D -m 644 clusterd/package/clusterd.env "$root/etc/default/clusterd"
+install -D -m 644 "$stage/$name/completions/clusterd.bash" "$root/usr/share/bash-completion/completions/clusterd"
+install -D -m 644 "$stage/$name/completions/clusterd.zsh" "$root/usr/share/zsh/vendor-completions/_clusterd"
+install -D -m 644 "$stage/$name/completions/clusterd.fish" "$root/usr/share/fish/vendor_completions.d/clusterd.fish"
 install -D -m 644 LICENSE "$root/usr/share/doc/clusterd/copyright"
 install -D -m 644 README.md "$root/usr/share/doc/clusterd/README.md"
 install -d "$root/DEBIAN"

@@ -9,5 +9,6 @@ mod introspection;
 pub mod live;
 pub mod ports;
 pub mod proxies;
+mod shell;
 mod terraform;
 pub mod wire;

@@ -9,6 +9,7 @@ use std::process::Command;
 
 use harness::Sql;
 
+use crate::support::command::{clusterd, failure};
 use crate::support::node::{Node, binary, run};
 use examples::{Reader, blocks, read, root};
 
@@ -114,6 +115,17 @@ fn the_page_of_flags_is_the_help_of_the_binary() {
     check_generated("docs/reference/flags.md", &text);
 }
 
+#[test]
+fn the_short_help_fits_on_a_screen_and_mistakes_get_a_suggestion() {
+    let help = printed(&["-h"]);
+    let width = help.lines().map(str::len).max();
+    assert!(help.lines().count() < 24 && width <= Some(80), "{help}");
+    assert!(help.contains("[default: 127.0.0.1:6875]"), "{help}");
+    assert!(printed(&["--help"]).lines().all(|line| line.len() <= 100));
+    let mistake = failure(&clusterd(&["--data-dri", "x"]));
+    assert!(mistake.contains("'--data-dir'"), "{mistake}");
+}
+
 /// What the binary prints. It gets no environment, because its help shows the values of variables.
 fn printed(args: &[&str]) -> String {
     let output = Command::new(binary()).args(args).env_clear().output();
@@ -152,7 +164,12 @@ fn describe_command(words: &[&str], text: &mut String) {
 /// The arguments and options in a help text, without `--help` and `--version`.
 fn flags_of(help: &str) -> Vec<(String, String)> {
     let mut flags = entries(help, "Arguments:");
-    flags.extend(entries(help, "Options:"));
+    let is_heading = |line: &&str| line.ends_with(':') && !line.starts_with(' ');
+    for heading in help.lines().filter(is_heading) {
+        if !["Arguments:", "Commands:"].contains(&heading) {
+            flags.extend(entries(help, heading));
+        }
+    }
     flags.retain(|(flag, _)| !flag.ends_with("--help") && !flag.ends_with("--version"));
     for (_, meaning) in &mut flags {
         *meaning = meaning.replace("=]", "]").replace('|', "\\|");

@@ -6,6 +6,7 @@ use crate::commands::{
 use crate::restore::RestoreArgs;
 use clap::{Args, Parser, Subcommand};
 use config::StartArgs;
+use shell::SqlArgs;
 use std::path::PathBuf;
 
 /// clusterd: a streaming SQL database in one binary.
@@ -27,6 +28,8 @@ pub struct Cli {
 pub enum CliCommand {
     /// Start a node (the default).
     Start(StartArgs),
+    /// Run SQL in an interactive shell, or from a script.
+    Sql(SqlArgs),
     /// Start several nodes on this machine, with sample data.
     Demo(DemoArgs),
     /// Create tokens for nodes that form or join an environment.
@@ -39,12 +42,12 @@ pub enum CliCommand {
         #[command(subcommand)]
         command: NodeCommand,
     },
-    /// Print the authority that signs the certificates which nodes show to clients.
+    /// Print the authority that signs the certificates of nodes.
     Ca {
         #[command(subcommand)]
         command: CaCommand,
     },
-    /// Write everything that an environment stores, as of one timestamp, into a file, a directory or S3.
+    /// Back up an environment into a file, a directory or S3.
     Backup(BackupArgs),
     /// Create the data directory of a new environment from a backup.
     Restore(RestoreArgs),
@@ -52,6 +55,11 @@ pub enum CliCommand {
     Debug {
         #[command(subcommand)]
         command: DebugCommand,
+    },
+    /// Print a script that completes commands and flags in a shell.
+    Completions {
+        /// The shell that reads the script.
+        shell: clap_complete::Shell,
     },
     /// Prepare an install or upgrade on Kubernetes. Only the Helm chart runs this.
     #[command(hide = true)]
@@ -61,7 +69,7 @@ pub enum CliCommand {
         #[command(subcommand)]
         command: ConfigCommand,
     },
-    /// Continue with one node after the majority of the environment's voters is permanently lost.
+    /// Continue with one node after losing a majority for good.
     Recover {
         #[command(subcommand)]
         command: RecoverCommand,

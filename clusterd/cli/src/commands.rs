@@ -10,7 +10,6 @@ mod debug;
 mod demo;
 mod helm_hook;
 mod node;
-mod password;
 mod token;
 
 pub use backup::BackupArgs;
@@ -22,6 +21,7 @@ pub use node::NodeCommand;
 pub use token::TokenCommand;
 
 use anyhow::{Context, Result};
+use std::net::SocketAddr;
 
 pub fn run_token(command: TokenCommand) -> Result<()> {
     runtime()?.block_on(token::run(command))
@@ -53,7 +53,26 @@ pub fn run_helm_hook(args: HelmHookArgs) -> Result<()> {
     runtime()?.block_on(helm_hook::run(args))
 }
 
-fn runtime() -> Result<tokio::runtime::Runtime> {
+/// This program as the user has called it, for commands that are printed.
+fn program() -> String {
+    let called = std::env::args_os().next().unwrap_or("clusterd".into());
+    called.to_string_lossy().into_owned()
+}
+
+/// The command that opens a SQL shell on these nodes.
+pub fn shell_line(user: &str, nodes: &[SocketAddr]) -> String {
+    let mut line = format!("{} sql", program());
+    let nodes: Vec<String> = nodes.iter().map(SocketAddr::to_string).collect();
+    if nodes != [client::SQL_ADDR] {
+        line += &format!(" --sql-addr {}", nodes.join(","));
+    }
+    if user != "clusterd" {
+        line += &format!(" -U {user}");
+    }
+    line
+}
+
+pub fn runtime() -> Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()

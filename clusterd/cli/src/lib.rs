@@ -18,7 +18,7 @@ mod blocking;
     reason = "commands are clients of nodes, and wait for real ones"
 )]
 mod commands;
-#[cfg(target_os = "linux")]
+mod help;
 mod huge_pages;
 mod partial;
 mod recover;
@@ -28,8 +28,7 @@ mod restore;
 pub use node::allocator::Allocator;
 
 use anyhow::{Context, Result};
-use args::{Cli, CliCommand, ConfigCommand};
-use clap::Parser;
+use args::{CliCommand, ConfigCommand};
 use config::{OnRemoval, StartArgs};
 use server::{Banner, Removed, Server, log};
 use std::io::IsTerminal;
@@ -38,10 +37,18 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Runs the command line. Errors are printed to standard error.
 pub fn run() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = help::parse();
     let done = match cli.command {
         None => start(cli.start),
         Some(CliCommand::Start(args)) => start(args),
+        Some(CliCommand::Sql(args)) => match commands::runtime() {
+            Ok(runtime) => return shell::run(args, runtime),
+            Err(error) => Err(error),
+        },
+        Some(CliCommand::Completions { shell }) => {
+            help::print_completions(shell);
+            Ok(())
+        }
         Some(CliCommand::Demo(args)) => commands::run_demo(args),
         Some(CliCommand::Token { command }) => commands::run_token(command),
         Some(CliCommand::Node { command }) => commands::run_node(command),
@@ -237,7 +244,8 @@ fn print_banner(banner: &Banner) {
         println!("  Unix socket in  {}", dir.display());
     }
     println!();
-    println!("  psql -h {ip} -p {port} -U {user} clusterd");
+    println!("  {}", commands::shell_line(user, &[*sql]));
+    println!("  or: psql -h {ip} -p {port} -U {user} clusterd");
     println!();
 }
 

@@ -27,86 +27,102 @@ use tls::issue;
 /// reason.
 const LOG_FILTER: &str = "info,openraft=error,openraft::raft::raft_inner=off";
 
+// The groups of flags in `--help`.
+const NODE: &str = "Node";
+const ACCESS: &str = "Access";
+const MESH: &str = "Mesh";
+const POOL: &str = "Pool nodes";
+const RESOURCES: &str = "Memory, disk and threads";
+
 /// Every flag also exists as an environment variable (`CLUSTERD_DATA_DIR`) and as a key of the TOML
 /// file (`data-dir`).
 #[derive(Clone, Debug, Default, Args, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct StartArgs {
-    /// Directory of this node's log and snapshots.
-    #[arg(long, env = "CLUSTERD_DATA_DIR")]
+    /// Directory of this node's tables, views and log.
+    #[arg(long, env = "CLUSTERD_DATA_DIR", help_heading = NODE)]
     pub data_dir: Option<PathBuf>,
     /// Address of the Postgres wire protocol.
     #[arg(long, env = "CLUSTERD_SQL_ADDR", value_parser = listen_addr)]
+    #[arg(help_heading = NODE)]
     #[serde(deserialize_with = "listen_addr_of_file")]
     pub sql_addr: Option<SocketAddr>,
-    /// Address of /metrics, /livez, /readyz and POST /sql.
+    /// Address of the console, SQL over HTTP, metrics and health checks.
     #[arg(long, env = "CLUSTERD_HTTP_ADDR", value_parser = listen_addr)]
+    #[arg(help_heading = NODE)]
     #[serde(deserialize_with = "listen_addr_of_file")]
     pub http_addr: Option<SocketAddr>,
     /// Host names under which POST /sql answers besides localhost, separated by commas. Other names
     /// are refused, because a web page could use them to read the database of its visitor (DNS
     /// rebinding). Without this option all names are accepted on addresses other than loopback.
     #[arg(long, env = "CLUSTERD_HTTP_HOSTS", value_delimiter = ',')]
+    #[arg(help_heading = ACCESS)]
     pub http_hosts: Option<Vec<String>>,
     /// Origins whose web pages may use POST /sql, GET /subscribe and GET /live with a token, such as
     /// `https://app.example.com`, separated by commas.
     #[arg(long, env = "CLUSTERD_HTTP_ORIGINS", value_delimiter = ',')]
+    #[arg(help_heading = ACCESS)]
     pub http_origins: Option<Vec<String>>,
     /// UDP address for connections from other nodes. They must show a certificate of the
     /// environment, so it may be public.
     #[arg(long, env = "CLUSTERD_MESH_ADDR", value_parser = listen_addr)]
+    #[arg(help_heading = MESH)]
     #[serde(deserialize_with = "listen_addr_of_file")]
     pub mesh_addr: Option<SocketAddr>,
     /// Address at which other nodes reach this one, if it is not --mesh-addr: host:port.
-    #[arg(long, env = "CLUSTERD_ADVERTISE_ADDR")]
+    #[arg(long, env = "CLUSTERD_ADVERTISE_ADDR", help_heading = MESH)]
     pub advertise_addr: Option<String>,
     /// The zone of this node, such as a data centre or a rack. Voters, copies of parts and replicas
     /// are spread over zones. An empty name means that the zone is unknown.
-    #[arg(long, env = "CLUSTERD_ZONE")]
+    #[arg(long, env = "CLUSTERD_ZONE", help_heading = MESH)]
     pub zone: Option<String>,
     /// Without --zone: the Kubernetes Node whose label topology.kubernetes.io/zone is the zone.
-    #[arg(long, env = "CLUSTERD_ZONE_FROM_NODE")]
+    #[arg(long, env = "CLUSTERD_ZONE_FROM_NODE", help_heading = MESH)]
     pub zone_from_node: Option<String>,
     /// Prefer this node as a voter and as the leader of ENV.
-    #[arg(long, env = "CLUSTERD_PREFER_LEADER")]
+    #[arg(long, env = "CLUSTERD_PREFER_LEADER", help_heading = MESH)]
     pub prefer_leader: bool,
     /// Mesh addresses of nodes to form or join an environment with, separated by commas; a name may
     /// resolve to several. Later, nodes that have moved are searched for there.
     #[arg(long, env = "CLUSTERD_JOIN", value_delimiter = ',')]
+    #[arg(help_heading = MESH)]
     pub join: Option<Vec<String>>,
     /// Form a new environment as soon as exactly this number of nodes with the same --join-token
     /// are connected.
-    #[arg(long, env = "CLUSTERD_BOOTSTRAP_EXPECT")]
+    #[arg(long, env = "CLUSTERD_BOOTSTRAP_EXPECT", help_heading = MESH)]
     pub bootstrap_expect: Option<u32>,
     /// A token printed by `clusterd token new`.
     #[arg(long, env = "CLUSTERD_JOIN_TOKEN", hide_env_values = true)]
+    #[arg(help_heading = MESH)]
     pub join_token: Option<String>,
     /// A file with the token. Unlike a flag it is not visible to other users of the machine. A new
     /// node waits for the file, and tries again when it changes.
-    #[arg(long, env = "CLUSTERD_JOIN_TOKEN_FILE")]
+    #[arg(long, env = "CLUSTERD_JOIN_TOKEN_FILE", help_heading = MESH)]
     pub join_token_file: Option<PathBuf>,
     /// What a node does that was removed from its environment, or whose --join-token-file is refused:
     /// exit, or wait and tell the reason at /readyz, so that it is not restarted in a loop.
-    #[arg(long, env = "CLUSTERD_ON_REMOVAL")]
+    #[arg(long, env = "CLUSTERD_ON_REMOVAL", help_heading = MESH)]
     pub on_removal: Option<OnRemoval>,
     /// What starts the nodes of CLUSTERs that have a SIZE: none, process or kubernetes. Give all core
     /// nodes the same.
-    #[arg(long, env = "CLUSTERD_ORCHESTRATOR")]
+    #[arg(long, env = "CLUSTERD_ORCHESTRATOR", help_heading = POOL)]
     pub orchestrator: Option<OrchestratorKind>,
     /// Where `--orchestrator process` keeps its nodes, the same for all core nodes. By default,
     /// clusterd-pool beside the data directory.
-    #[arg(long, env = "CLUSTERD_ORCHESTRATOR_DIR")]
+    #[arg(long, env = "CLUSTERD_ORCHESTRATOR_DIR", help_heading = POOL)]
     pub orchestrator_dir: Option<PathBuf>,
     /// A further label of the objects that `--orchestrator kubernetes` creates: KEY=VALUE. May be repeated.
     #[arg(long, env = "CLUSTERD_ORCHESTRATOR_LABEL", value_delimiter = ',')]
+    #[arg(help_heading = POOL)]
     pub orchestrator_label: Option<Vec<String>>,
     /// A SIZE for CLUSTERs, such as `big:memory=8GB,workers=4,cpu=4,disk=20GB,processes=1`. May be
     /// repeated, or separated by semicolons. Replaces the default sizes.
     #[arg(long, env = "CLUSTERD_REPLICA_SIZE", value_delimiter = ';')]
+    #[arg(help_heading = POOL)]
     pub replica_size: Option<Vec<SizeFlag>>,
     /// How many pool nodes the replicas of all CLUSTERs may have, at most 100. Those that are being
     /// replaced come on top.
-    #[arg(long, env = "CLUSTERD_POOL_NODES_MAX")]
+    #[arg(long, env = "CLUSTERD_POOL_NODES_MAX", help_heading = POOL)]
     pub pool_nodes_max: Option<u32>,
     /// Set by `--orchestrator process` for the nodes that it starts.
     #[arg(long, env = "CLUSTERD_SERVICE_DIR", hide = true)]
@@ -115,108 +131,112 @@ pub struct StartArgs {
     /// Certificate of the SQL and HTTP ports in PEM form, followed by those of intermediate
     /// authorities. Read again when it changes. By default, the node uses one that it has issued
     /// with the environment's authority, which `clusterd ca export` prints.
-    #[arg(long, env = "CLUSTERD_TLS_CERT")]
+    #[arg(long, env = "CLUSTERD_TLS_CERT", help_heading = ACCESS)]
     pub tls_cert: Option<PathBuf>,
     /// The private key of --tls-cert in PEM form.
-    #[arg(long, env = "CLUSTERD_TLS_KEY")]
+    #[arg(long, env = "CLUSTERD_TLS_KEY", help_heading = ACCESS)]
     pub tls_key: Option<PathBuf>,
     /// Certificates of authorities in PEM form: SQL clients may show a certificate that one of them
     /// has signed.
-    #[arg(long, env = "CLUSTERD_TLS_CLIENT_CA")]
+    #[arg(long, env = "CLUSTERD_TLS_CLIENT_CA", help_heading = ACCESS)]
     pub tls_client_ca: Option<PathBuf>,
     /// Further host names and IP addresses in the certificate that the node issues, separated by
     /// commas. It always has the machine's host name, localhost and the addresses of the ports.
     #[arg(long, env = "CLUSTERD_TLS_NAMES", value_delimiter = ',')]
+    #[arg(help_heading = ACCESS)]
     pub tls_names: Option<Vec<String>>,
     /// Networks of load balancers that send a header of the PROXY protocol, version 2, with the
     /// client's address, on the SQL and HTTP ports: 10.0.0.0/8, separated by commas. Connections
     /// from there are refused without one.
     #[arg(long, env = "CLUSTERD_PROXY_PROTOCOL_FROM", value_delimiter = ',')]
+    #[arg(help_heading = ACCESS)]
     pub proxy_protocol_from: Option<Vec<Network>>,
     /// Networks of reverse proxies whose X-Forwarded-For and X-Forwarded-Proto are believed on the
     /// HTTP port: 10.0.0.0/8, separated by commas.
     #[arg(long, env = "CLUSTERD_FORWARDED_HEADERS_FROM", value_delimiter = ',')]
+    #[arg(help_heading = ACCESS)]
     pub forwarded_headers_from: Option<Vec<Network>>,
     /// Directory of the Unix socket, or `none`. By default /var/run/postgresql and /tmp, where psql
     /// looks without -h, as far as the node may write there.
-    #[arg(long, env = "CLUSTERD_SOCKET_DIR")]
+    #[arg(long, env = "CLUSTERD_SOCKET_DIR", help_heading = NODE)]
     pub socket_dir: Option<PathBuf>,
     /// A file whose first line becomes the password of the role clusterd, unless that has one.
-    #[arg(long, env = "CLUSTERD_PASSWORD_FILE")]
+    #[arg(long, env = "CLUSTERD_PASSWORD_FILE", help_heading = ACCESS)]
     pub password_file: Option<PathBuf>,
     /// Directory below which superusers may read and write files with COPY. Without it, they may
     /// not. The data directory is always excluded.
-    #[arg(long, env = "CLUSTERD_FILES_DIR")]
+    #[arg(long, env = "CLUSTERD_FILES_DIR", help_heading = NODE)]
     pub files_dir: Option<PathBuf>,
     /// Timely workers per replica of a new CLUSTER.
-    #[arg(long, env = "CLUSTERD_WORKERS")]
+    #[arg(long, env = "CLUSTERD_WORKERS", help_heading = RESOURCES)]
     pub workers: Option<u32>,
     /// Memory that this process may use, such as 4GB. Before it exceeds the limit, it gives up the
     /// newest view or query. By default, four fifths of the memory of the machine or of its control
     /// group; several nodes on one machine should get a share each.
-    #[arg(long, env = "CLUSTERD_MEMORY_LIMIT")]
+    #[arg(long, env = "CLUSTERD_MEMORY_LIMIT", help_heading = RESOURCES)]
     pub memory_limit: Option<String>,
     /// Memory for blocks of tables and views on disk, such as 1GB. By default, a quarter of the memory
     /// limit.
-    #[arg(long, env = "CLUSTERD_CACHE_BYTES")]
+    #[arg(long, env = "CLUSTERD_CACHE_BYTES", help_heading = RESOURCES)]
     pub cache_bytes: Option<String>,
     /// Size at which a table moves from memory to disk. By default, a sixteenth of the memory limit,
     /// and at most 128MB.
-    #[arg(long, env = "CLUSTERD_TAIL_BYTES")]
+    #[arg(long, env = "CLUSTERD_TAIL_BYTES", help_heading = RESOURCES)]
     pub tail_bytes: Option<String>,
     /// The smallest tables on disk, up to this size in total, are on all nodes, and the others on
     /// three. By default, 4GB. The value of ENV's leader counts.
-    #[arg(long, env = "CLUSTERD_EVERYWHERE_BYTES")]
+    #[arg(long, env = "CLUSTERD_EVERYWHERE_BYTES", help_heading = RESOURCES)]
     pub everywhere_bytes: Option<String>,
     /// Memory for the state of views, beyond which it moves to disk. By default, between a quarter and
     /// half of the memory limit, as far as it is free.
-    #[arg(long, env = "CLUSTERD_VIEW_MEMORY_BYTES")]
+    #[arg(long, env = "CLUSTERD_VIEW_MEMORY_BYTES", help_heading = RESOURCES)]
     pub view_memory_bytes: Option<String>,
     /// Disk space for the state of views; 0 keeps it in memory. By default, half of the space that
     /// other files leave.
-    #[arg(long, env = "CLUSTERD_VIEW_DISK_BYTES")]
+    #[arg(long, env = "CLUSTERD_VIEW_DISK_BYTES", help_heading = RESOURCES)]
     pub view_disk_bytes: Option<String>,
     /// Least time between two checkpoints, from which large views resume after a restart; 0 turns them
-    /// off. By default, 10.
-    #[arg(long, env = "CLUSTERD_CHECKPOINT_SECONDS")]
+    /// off.
+    #[arg(long, env = "CLUSTERD_CHECKPOINT_SECONDS", help_heading = RESOURCES)]
     pub checkpoint_seconds: Option<u32>,
     /// Election time-outs: lan for round trips up to 150 ms, dev for a busy laptop, or wan for up to
     /// 600 ms.
-    #[arg(long, env = "CLUSTERD_ELECTION")]
+    #[arg(long, env = "CLUSTERD_ELECTION", help_heading = MESH)]
     pub election: Option<String>,
     /// How long a node continues to serve after SIGTERM while /readyz returns 503, so that a load
     /// balancer stops sending clients. A second SIGTERM ends the wait.
-    #[arg(long, env = "CLUSTERD_DRAIN_SECONDS")]
+    #[arg(long, env = "CLUSTERD_DRAIN_SECONDS", help_heading = NODE)]
     pub drain_seconds: Option<u32>,
     /// Threads that decode what sources receive, 1 to 64. Each source uses one at a time. By
     /// default a quarter of the processors.
-    #[arg(long, env = "CLUSTERD_CONNECTOR_THREADS")]
+    #[arg(long, env = "CLUSTERD_CONNECTOR_THREADS", help_heading = RESOURCES)]
     pub connector_threads: Option<u32>,
     /// For how many seconds a node without contact to the others answers stale reads of roles that
-    /// are no superusers: it does not hear what is revoked. 30 by default.
+    /// are no superusers: it does not hear what is revoked.
     #[arg(long, env = "CLUSTERD_STALE_RIGHTS_SECONDS")]
+    #[arg(help_heading = ACCESS)]
     pub stale_rights_seconds: Option<u32>,
     /// Filter of log lines, in the syntax of tracing's EnvFilter.
-    #[arg(long, env = "CLUSTERD_LOG_FILTER")]
+    #[arg(long, env = "CLUSTERD_LOG_FILTER", help_heading = NODE)]
     pub log_filter: Option<String>,
     /// Announce no higher feature level than this. While any node does, the environment stays
     /// compatible with older releases, and nodes can be downgraded.
-    #[arg(long, env = "CLUSTERD_HOLD_LEVEL")]
+    #[arg(long, env = "CLUSTERD_HOLD_LEVEL", help_heading = MESH)]
     pub hold_level: Option<u32>,
     /// Accept clients from anywhere without TLS, and trust them until the role clusterd has a
     /// password: anyone who can reach the node has full access.
-    #[arg(long, env = "CLUSTERD_INSECURE")]
+    #[arg(long, env = "CLUSTERD_INSECURE", help_heading = ACCESS)]
     pub insecure: bool,
     /// Accept this node's clock although it is more than 30 days ahead of the environment's time
     /// and no other node can confirm it: for a single node that was off for so long.
-    #[arg(long, env = "CLUSTERD_TRUST_CLOCK")]
+    #[arg(long, env = "CLUSTERD_TRUST_CLOCK", help_heading = MESH)]
     pub trust_clock: bool,
     /// For tests: allows POST /faults on the HTTP port to delay and drop messages between nodes,
     /// and to falsify this node's clock.
     #[arg(long, env = "CLUSTERD_FAULT_INJECTION", hide = true)]
     pub fault_injection: bool,
     /// TOML file with these settings.
-    #[arg(long, env = "CLUSTERD_CONFIG")]
+    #[arg(long, env = "CLUSTERD_CONFIG", help_heading = NODE)]
     #[serde(skip)]
     pub config: Option<PathBuf>,
 }

@@ -42,6 +42,7 @@ fn empty_directory_starts_and_says_where_everything_is() {
         directory,
         format!("{sql}"),
         format!("http://{http}"),
+        format!("clusterd sql --sql-addr {sql}\n"),
         "psql ".to_owned(),
     ] {
         assert!(

@@ -1,8 +1,8 @@
 //! A SQL client for a running node.
 
-use super::password::{self, Login};
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
+use shell::password::{self, Login};
 use std::future::poll_fn;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tokio_postgres::{AsyncMessage, Client, Connection, SimpleQueryMessage, Socke
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The default SQL address of a node.
-const SQL_ADDR: &str = "127.0.0.1:6875";
+pub const SQL_ADDR: &str = "127.0.0.1:6875";
 
 /// Which node to ask, and as whom.
 #[derive(Clone, Debug, Args)]

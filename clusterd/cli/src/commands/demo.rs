@@ -362,7 +362,7 @@ fn print_hints(nodes: &[Node], processes: usize) {
             place.name, place.sql, place.http
         );
     }
-    let (Some(first), Some(last)) = (nodes.first(), nodes.last()) else {
+    let Some(first) = nodes.first() else {
         return;
     };
     let (ip, port) = (first.place.sql.ip(), first.place.sql.port());
@@ -371,25 +371,21 @@ fn print_hints(nodes: &[Node], processes: usize) {
         "The console is at http://{}/, and on every other node.",
         first.place.http
     );
-    println!("A source writes ten rows a second, and a view counts them. Query it on any node:");
-    println!(
-        "  psql -h {ip} -p {port} -U clusterd clusterd -c 'SELECT * FROM ticks_by_digit ORDER BY digit'"
-    );
-    println!(
-        "  psql -h {ip} -p {port} -U clusterd clusterd -c 'COPY (SUBSCRIBE ticks_by_digit) TO STDOUT'"
-    );
+    let addresses: Vec<SocketAddr> = nodes.iter().map(|node| node.place.sql).collect();
+    println!("A source writes ten rows a second, and a view counts them. In another terminal:");
+    println!("  {}", super::shell_line("clusterd", &addresses));
+    println!("  \\live SELECT * FROM ticks_by_digit");
+    println!("or: psql -h {ip} -p {port} -U clusterd clusterd -c 'SELECT * FROM ticks_by_digit'");
     if processes > 1 {
         println!("Each replica is spread over {processes} nodes. To see its processes:");
-        println!(
-            "  psql -h {ip} -p {port} -U clusterd clusterd -c 'SELECT * FROM mz_internal.mz_cluster_replica_processes'"
-        );
+        println!("  SELECT * FROM mz_internal.mz_cluster_replica_processes;");
     }
     // Surviving the loss of a node takes a majority, and a second replica.
     if nodes.len() > 2 && nodes.len() >= 2 * processes {
-        println!("To see that the others continue without it, kill a node:");
-        println!("  kill -9 {}", last.process.id());
+        println!("To see the others continue, kill the node that the shell uses:");
+        println!("  kill -9 {}", first.process.id());
         println!("and restart it in another terminal:");
-        println!("  {}", last.place.start_line(nodes.len()));
+        println!("  {}", first.place.start_line(nodes.len()));
     }
     println!();
     println!("Ctrl-C ends all of them.");

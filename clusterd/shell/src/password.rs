@@ -1,7 +1,8 @@
-//! The password of a command's role, from where psql takes it: a flag would be visible to other
-//! users of the machine.
+//! Finds the password of a role where psql takes it from, and recognizes passwords in statements. There is
+//! no flag for one, because other users of the machine could see that.
 
-use anyhow::{Context, Result};
+use crate::error::tell;
+use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
@@ -17,7 +18,7 @@ pub struct Login<'a> {
 ///
 /// # Errors
 /// If the file cannot be read.
-pub fn find(login: &Login<'_>) -> Result<Option<String>> {
+pub fn find(login: &Login<'_>) -> io::Result<Option<String>> {
     if let Ok(password) = std::env::var("PGPASSWORD") {
         return Ok(Some(password));
     }
@@ -26,16 +27,19 @@ pub fn find(login: &Login<'_>) -> Result<Option<String>> {
     let Some(path) = said.or_else(usual).filter(|path| path.is_file()) else {
         return Ok(None);
     };
-    let reading = || format!("reading the password file {}", path.display());
-    let mode = path.metadata().with_context(reading)?.permissions().mode();
+    let reading = |error| {
+        let path = path.display();
+        io::Error::other(format!("reading the password file {path}: {error}"))
+    };
+    let mode = path.metadata().map_err(reading)?.permissions().mode();
     if mode & 0o077 != 0 {
-        eprintln!(
+        tell(format_args!(
             "clusterd: the password file {} is ignored, because others may read it: chmod 0600 it",
             path.display()
-        );
+        ));
         return Ok(None);
     }
-    let text = std::fs::read_to_string(&path).with_context(reading)?;
+    let text = std::fs::read_to_string(&path).map_err(reading)?;
     Ok(text.lines().find_map(|line| password_in(line, login)))
 }
 
@@ -70,9 +74,50 @@ fn value(line: &str) -> (String, &str) {
     (value, chars.as_str())
 }
 
+/// Whether a statement or a command may contain a password.
+///
+/// The text is not parsed, because a statement with a typing mistake has its password, too. Such a
+/// statement has a quote, and a telling word or a URL with a login.
+pub(crate) fn may_be_in(text: &str) -> bool {
+    const WORDS: [&str; 8] = [
+        "passw",
+        "pasw",
+        "secret",
+        "crypt",
+        "token",
+        "authorization",
+        "identified",
+        "access key",
+    ];
+    let text = text.to_lowercase();
+    let words: Vec<&str> = text.split_whitespace().take(2).collect();
+    let is_about_role = matches!(words[..], ["create" | "alter", "role" | "user"]);
+    let has_word = WORDS.iter().any(|word| text.contains(word));
+    let has_login = text.contains("://") && text.contains('@');
+    has_login
+        || (has_word || is_about_role) && text.contains(['\'', '"', '$', '='])
+        || has_word && is_about_role
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn statements_with_passwords_are_recognized() {
+        for (text, expected) in [
+            ("ALTER ROLE a\nPASSWORD 'x';", true),
+            ("alter role a password x;", true),
+            ("create user a pasword $$x$$;", true),
+            ("create secret s as 'x';", true),
+            ("\\c postgres://a:x@h/d", true),
+            ("select password from accounts;", false),
+            ("create role a;", false),
+            ("insert into t values ('x');", false),
+        ] {
+            assert_eq!(may_be_in(text), expected, "{text}");
+        }
+    }
 
     #[test]
     fn the_first_line_that_fits_has_the_password() {
