@@ -7,7 +7,7 @@
 
 use catalog::rules::Rule;
 use catalog::types::{TypeKind, Types};
-use catalog::{Catalog, Cluster, Database, Item, ItemKind, Role, Schema};
+use catalog::{Catalog, Cluster, ClusterDefinition, Database, Item, ItemKind, Role, Schema};
 use plan::eval::{Collections, Env, Limits};
 use plan::explain::{NoNames, explain_mir};
 use plan::scalar::{EvalCtx, Unmaterializable};
@@ -81,7 +81,7 @@ impl Runner {
             owner,
         };
         catalog.schemas.insert(schema.id, Arc::new(schema));
-        let cluster = Cluster {
+        let cluster = ClusterDefinition {
             id: ClusterId(5),
             name: "quickstart".to_owned(),
             incarnation: 1,
@@ -89,7 +89,9 @@ impl Runner {
             memory_limit_bytes: None,
             replicas: vec![],
         };
-        catalog.clusters.insert(cluster.id, Arc::new(cluster));
+        catalog
+            .clusters
+            .insert(cluster.id, Arc::new(Cluster::new(cluster)));
         Runner {
             catalog,
             tables: BTreeMap::new(),

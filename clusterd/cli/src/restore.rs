@@ -196,7 +196,7 @@ fn restore(host: Host, args: &RestoreArgs, mut source: Source<'_>) -> Result<()>
                 "Cluster \"{}\" waits for an --orchestrator, or until its SIZE is set again without one.",
                 cluster.name
             );
-        } else if let Some(processes) = state.catalog().processes.get(&cluster.id) {
+        } else if let processes @ 2.. = cluster.processes {
             println!(
                 "Cluster \"{}\" waits until there are {processes} nodes, or until it has fewer PROCESSES.",
                 cluster.name
@@ -305,6 +305,7 @@ fn summary(header: &Header, state: &State) -> String {
 
 /// The CLUSTERs that were restricted to certain nodes.
 fn confined(catalog: &Catalog) -> impl Iterator<Item = &str> {
-    let clusters = catalog.allowed_nodes.keys();
-    clusters.filter_map(|id| Some(catalog.clusters.get(id)?.name.as_str()))
+    let clusters = catalog.clusters.values();
+    let confined = clusters.filter(|cluster| !cluster.allowed_nodes.is_empty());
+    confined.map(|cluster| cluster.name.as_str())
 }

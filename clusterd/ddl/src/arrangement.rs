@@ -173,7 +173,8 @@ pub fn drop_unused(catalog: &Catalog) -> Result<Vec<CatalogOp>> {
 
 /// An arrangement that comes and goes cannot retain history.
 fn is_on_demand(catalog: &Catalog, id: GlobalId, index: &Index) -> bool {
-    catalog.rules.is_arranged_on_demand(index.on, id) && !catalog.retentions.contains_key(&id)
+    catalog.rules.is_arranged_on_demand(index.on, id)
+        && catalog.properties.of(id).retention.is_none()
 }
 
 /// Ends those of the chosen arrangements that no dataflow imports.
@@ -244,7 +245,9 @@ fn with_arrangement(catalog: &Catalog, item: &Item, is_arranged: bool) -> Arc<It
 /// A new arrangement has all columns that its table has by now.
 fn put_arranged(catalog: &mut Catalog, indexes: &[Arc<Item>]) {
     for index in indexes {
-        catalog.narrow_indexes.remove(&index.id);
+        catalog
+            .properties
+            .change(index.id, |of| of.is_narrow = false);
         catalog.items.put(Arc::clone(index));
     }
 }

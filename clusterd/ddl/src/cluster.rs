@@ -5,7 +5,7 @@ mod settings;
 pub(super) mod wait;
 
 use crate::admin::nodes::find_node;
-use catalog::{Catalog, Cluster, DEFAULT_ROLE, Item, Subject};
+use catalog::{Catalog, Cluster, ClusterDefinition, DEFAULT_ROLE, Item, Subject};
 use planner::plans::{AlterClusterPlan, CreateClusterPlan};
 use repr::error::Result;
 use repr::{ClusterId, Feature, NodeId, Notice, ReplicaId, SqlError, SqlState};
@@ -40,7 +40,7 @@ pub(super) fn create_cluster(
     };
     new.check_pool(&old, attempt.adapter, catalog)?;
     note_waiting_replicas(attempt.messages, &create.name, new.replicas, &new, &state);
-    let mut ops = vec![CatalogOp::CreateCluster(Cluster {
+    let mut ops = vec![CatalogOp::CreateCluster(ClusterDefinition {
         id,
         name: create.name.clone(),
         incarnation: 1,
@@ -70,7 +70,7 @@ pub(super) fn alter_cluster(
     if let Some(nodes) = &alter.placement {
         check_nodes(&state, nodes)?;
     }
-    let old = ClusterSettings::of(catalog, known);
+    let old = ClusterSettings::of(known);
     let new = old.altered(alter, adapter)?;
     new.check_pool(&old, adapter, catalog)?;
     // Recorded even if the number stays the same: from now on it is the user's choice, and does
@@ -96,7 +96,7 @@ fn change_ops(
     known: &Cluster,
     new: &ClusterSettings,
 ) -> Vec<CatalogOp> {
-    let old = ClusterSettings::of(catalog, known);
+    let old = ClusterSettings::of(known);
     let mut replicas = known.replicas.clone();
     if (new.workers, new.processes, new.pool_size())
         != (old.workers, old.processes, old.pool_size())
@@ -115,14 +115,14 @@ fn change_ops(
     }
     let missing = new.replicas - replicas.len();
     replicas.extend((catalog.next_id..).take(missing).map(ReplicaId));
-    let altered = Cluster {
+    let altered = ClusterDefinition {
         workers: new.workers,
         memory_limit_bytes: new.memory_limit_bytes,
         replicas,
-        ..known.clone()
+        ..known.definition()
     };
-    let update =
-        (altered != *known || new.size != old.size).then_some(CatalogOp::UpdateCluster(altered));
+    let update = (altered != known.definition() || new.size != old.size)
+        .then_some(CatalogOp::UpdateCluster(altered));
     update
         .into_iter()
         .chain(new.option_ops(&old, known.id))
@@ -230,9 +230,9 @@ pub(super) fn rename(
 ) -> Result<Vec<CatalogOp>> {
     let named = |id, name: &str| {
         cluster(catalog, id).map(|old| {
-            CatalogOp::UpdateCluster(Cluster {
+            CatalogOp::UpdateCluster(ClusterDefinition {
                 name: name.to_owned(),
-                ..Cluster::clone(old)
+                ..old.definition()
             })
         })
     };

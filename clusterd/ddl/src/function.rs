@@ -98,8 +98,8 @@ pub(super) fn with_wider_rows(
     // The table's indexes lack the new columns. They are left out of both plans that are compared.
     let mut narrowed = before.clone();
     narrowed
-        .narrow_indexes
-        .extend(before.indexes_on(table.id).map(|(index, _)| index.id));
+        .properties
+        .mark_narrow(before.indexes_on(table.id).map(|(index, _)| index.id));
     let mut after = narrowed.clone();
     after.items.put(table);
     let mut updated = update_in_order(after, stale, |after, old| {
@@ -140,7 +140,10 @@ pub(super) fn keep_callers(
     let (before, first) = (&*start.catalog, start.ops);
     let ops = attempt.txn.catalog_ops().get(first..).unwrap_or_default();
     let keeps_names = matches!(plan, DdlPlan::Comment { .. } | DdlPlan::Role(_));
-    if before.functions.is_empty() && before.security.is_empty() || keeps_names || ops.is_empty() {
+    if before.functions.is_empty() && !before.properties.has_security()
+        || keeps_names
+        || ops.is_empty()
+    {
         return Ok(());
     }
     let mut after = with_definitions(before, ops);

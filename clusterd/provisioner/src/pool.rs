@@ -67,7 +67,7 @@ pub(crate) fn steps(observed: &Observation<'_>) -> Vec<Step> {
 /// The services of the replicas that are in the catalog or leaving.
 pub(crate) fn wanted_services(state: &State) -> BTreeMap<ServiceId, (ClusterId, &ReplicaSize)> {
     let catalog = state.catalog();
-    let current = catalog.sizes.iter().flat_map(|(&cluster, of)| {
+    let current = catalog.sizes().flat_map(|(cluster, of)| {
         catalog
             .services_of(cluster)
             .map(move |id| (id, (cluster, &of.size)))

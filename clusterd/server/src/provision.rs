@@ -96,7 +96,7 @@ pub(super) async fn run(adapter: Arc<Adapter>, orchestrator: Option<Arc<dyn Orch
                 .count() as i64,
         );
         let has_pool = || {
-            state.catalog().sizes.values().any(|of| of.is_pooled)
+            state.catalog().sizes().any(|(_, of)| of.is_pooled)
                 || state.members().pool_nodes().next().is_some()
         };
         if !env.group().is_leader() || !(config.has_orchestrator() || has_pool()) {

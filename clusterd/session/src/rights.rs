@@ -62,7 +62,7 @@ impl Admission {
     }
 
     fn check_policies(&self, catalog: &Catalog) -> Result<()> {
-        if catalog.security.is_empty() && !self.is_restricted()
+        if !catalog.properties.has_security() && !self.is_restricted()
             || Bug::CursorOutlivesPolicy.is_active()
         {
             return Ok(());

@@ -45,8 +45,8 @@ pub(super) fn number(n: u64) -> Datum<'static> {
 fn clusters(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     let arena = RowArena::new();
     for cluster in ctx.catalog.clusters.values() {
-        let processes = ctx.catalog.processes_of(cluster.id);
-        let placement = ctx.catalog.allowed_nodes.get(&cluster.id);
+        let processes = cluster.processes;
+        let placement = Some(&cluster.allowed_nodes).filter(|nodes| !nodes.is_empty());
         let placement = placement.map(|nodes| nodes.iter().map(|node| number(node.0)));
         let on = catalog::Subject::Cluster(cluster.id);
         table.add(&[

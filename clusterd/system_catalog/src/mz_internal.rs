@@ -78,7 +78,7 @@ fn input_holds(state: &State, table: &mut Table) {
 fn retentions(state: &State, table: &mut Table) {
     let catalog = state.catalog();
     for item in catalog.items.values().filter(|item| can_retain(item)) {
-        let retention = catalog.retentions.get(&item.id);
+        let retention = catalog.properties.of(item.id).retention;
         let ms = retention.map_or(READ_WINDOW_US, |retention| retention.for_us) / 1000;
         let arena = RowArena::new();
         let value = repr::json::parse_jsonb(&ms.to_string(), &arena);

@@ -6,7 +6,6 @@
 use super::{Item, ItemKind};
 use imbl::{OrdMap, OrdSet};
 use repr::{GlobalId, ShardId};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::ops::Index;
 use std::sync::Arc;
 
@@ -168,18 +167,5 @@ impl Extend<Arc<Item>> for Items {
 impl PartialEq for Items {
     fn eq(&self, other: &Items) -> bool {
         self.all == other.all
-    }
-}
-
-impl Serialize for Items {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.all.serialize(serializer)
-    }
-}
-
-impl<'de> Deserialize<'de> for Items {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Items, D::Error> {
-        let all = OrdMap::<GlobalId, Arc<Item>>::deserialize(deserializer)?;
-        Ok(all.values().cloned().collect())
     }
 }

@@ -14,6 +14,7 @@
 #![forbid(unsafe_code)]
 
 pub mod access;
+mod cluster;
 pub mod comment;
 pub mod external;
 pub mod functions;
@@ -24,6 +25,7 @@ pub mod lock_mode;
 pub mod logins;
 pub mod predicate;
 pub mod progress;
+mod properties;
 pub mod replacement;
 pub mod replan;
 pub mod rules;
@@ -39,12 +41,14 @@ pub mod topic;
 pub mod types;
 pub mod webhook;
 
+pub use cluster::{Cluster, ClusterDefinition, DEFAULT_CLUSTER, PROCESSES_MAX};
 pub use comment::Subject;
 pub use item::{
     Column, ColumnDefault, DeferrableKey, Index, IndexKey, Item, ItemKind, KeyConstraint,
     KeyConstraintKind, MaterializedView, Plan, Table, View, is_dropped,
 };
 pub use items::Items;
+pub use properties::{ItemProperties, Properties, RETAINED_US_MAX, Retention};
 pub use sequence::{Identity, Sequence, SequenceOwner, SequencePosition};
 pub use sink::Sink;
 pub use source::{Origin, Source};
@@ -57,9 +61,7 @@ use imbl::OrdMap;
 use logins::Logins;
 use replacement::Replacements;
 use replan::Replans;
-use repr::{
-    ClusterId, DatabaseId, GlobalId, Level, NodeId, ReplicaId, RoleId, SchemaId, Timestamp,
-};
+use repr::{ClusterId, DatabaseId, GlobalId, Level, RoleId, SchemaId};
 use rules::Rules;
 use serde::{Deserialize, Serialize};
 use settings::SessionSettings;
@@ -69,10 +71,16 @@ use temporary::Temporary;
 use types::Types;
 
 /// All named objects. Cloning is cheap: entries are shared.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+///
+/// This is the form in memory. Crate `state` decides how a snapshot stores it.
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Catalog {
     /// Log index of the last entry that changed the catalog.
     pub version: u64,
+    /// The feature level in use, which every member supports: see [`Level`].
+    pub level: Level,
+    /// The next object id (= OID) to assign; user objects start at 16384.
+    pub next_id: u64,
     pub databases: BTreeMap<DatabaseId, Arc<Database>>,
     pub schemas: BTreeMap<SchemaId, Arc<Schema>>,
     pub roles: BTreeMap<RoleId, Arc<Role>>,
@@ -81,77 +89,23 @@ pub struct Catalog {
     /// (schema, name) -> item. Relations, indexes and types of a schema share one namespace, as in
     /// PostgreSQL.
     pub names: OrdMap<(SchemaId, String), GlobalId>,
-    /// The next object id (= OID) to assign; user objects start at 16384.
-    pub next_id: u64,
-    /// The nodes named in each CLUSTER's PLACEMENT; CLUSTERs without one have no entry. Removed
-    /// nodes stay in the set and are ignored. This is not a field of [`Cluster`], because existing
-    /// logs contain that type's encoding. A separate part of snapshots.
-    #[serde(skip)]
-    pub allowed_nodes: BTreeMap<ClusterId, BTreeSet<NodeId>>,
-    /// The PROCESSES of each CLUSTER that has more than one. A separate part of snapshots.
-    #[serde(skip)]
-    pub processes: BTreeMap<ClusterId, u32>,
-    /// The SIZE of each CLUSTER that has one. A separate part of snapshots.
-    #[serde(skip)]
-    pub sizes: BTreeMap<ClusterId, size::ClusterSize>,
-    /// The feature level in use, which every member supports: see [`Level`]. A separate part of
-    /// snapshots.
-    #[serde(skip)]
-    pub level: Level,
-    /// Plans that are being replaced. A separate part of snapshots.
-    #[serde(skip)]
-    pub replans: Arc<Replans>,
-    /// CHECK constraints, foreign keys and generated columns. Separate parts of snapshots.
-    #[serde(skip)]
+    pub properties: Properties,
+    /// CHECK constraints, foreign keys and generated columns.
     pub rules: Arc<Rules>,
-    /// Indexes that do not have the columns which their table got later. A separate part of
-    /// snapshots.
-    #[serde(skip)]
-    pub narrow_indexes: BTreeSet<GlobalId>,
-    /// A separate part of snapshots.
-    #[serde(skip)]
-    pub comments: Arc<BTreeMap<Subject, String>>,
-    /// Enums and domains. Separate parts of snapshots.
-    #[serde(skip)]
-    pub types: Arc<Types>,
-    /// Separate parts of snapshots.
-    #[serde(skip)]
-    pub functions: Functions,
-    /// A separate part of snapshots.
-    #[serde(skip)]
-    pub access: Arc<RoleGraph>,
-    /// A separate part of snapshots.
-    #[serde(skip)]
-    pub grants: Arc<Grants>,
-    /// A separate part of snapshots.
-    #[serde(skip)]
-    pub settings: Arc<SessionSettings>,
-    /// A separate part of snapshots.
-    #[serde(skip)]
-    pub logins: Arc<Logins>,
-    /// Separate parts of snapshots.
-    #[serde(skip)]
-    pub externals: Arc<Externals>,
-    /// The schemas of sessions' temporary objects. A separate part of snapshots.
-    #[serde(skip)]
-    pub temporary: Arc<Temporary>,
-    /// RETAIN HISTORY, by item. Separate parts of snapshots.
-    #[serde(skip)]
-    pub retentions: OrdMap<GlobalId, Retention>,
-    /// A separate part of snapshots.
-    #[serde(skip)]
+    /// Plans that are being replaced.
+    pub replans: Arc<Replans>,
     pub replacements: Arc<Replacements>,
-    /// Row-level security, by relation. Separate parts of snapshots.
-    #[serde(skip)]
-    pub security: OrdMap<GlobalId, Arc<security::RelationSecurity>>,
-}
-
-/// How much history an item keeps: see `state::State::retained_from`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Retention {
-    pub for_us: u64,
-    /// Earlier history may have been compacted before the item got this setting.
-    pub from: Timestamp,
+    pub comments: Arc<BTreeMap<Subject, String>>,
+    /// Enums and domains.
+    pub types: Arc<Types>,
+    pub functions: Functions,
+    pub externals: Arc<Externals>,
+    pub access: Arc<RoleGraph>,
+    pub grants: Arc<Grants>,
+    pub settings: Arc<SessionSettings>,
+    pub logins: Arc<Logins>,
+    /// The schemas of sessions' temporary objects.
+    pub temporary: Arc<Temporary>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -175,24 +129,6 @@ pub struct Role {
     pub superuser: bool,
 }
 
-/// A pool of compute.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Cluster {
-    pub id: ClusterId,
-    pub name: String,
-    /// Raised when the CLUSTER's Raft group is created again. Commands of an older incarnation are
-    /// refused.
-    pub incarnation: u64,
-    /// Timely workers per process of a replica.
-    pub workers: u32,
-    /// Limit of arrangement bytes per process of a replica.
-    pub memory_limit_bytes: Option<u64>,
-    pub replicas: Vec<ReplicaId>,
-}
-
-/// Maximum number of processes of a replica. Progress messages grow with its square.
-pub const PROCESSES_MAX: u32 = 16;
-
 /// First id of user objects. Smaller ids belong to built-in objects and are fixed in code.
 pub const FIRST_USER_ID: u64 = 16384;
 
@@ -215,21 +151,6 @@ impl Catalog {
         self.schemas
             .values()
             .find(|s| s.database == database && s.name == name)
-    }
-
-    pub fn cluster_by_name(&self, name: &str) -> Option<&Arc<Cluster>> {
-        self.clusters.values().find(|c| c.name == name)
-    }
-
-    /// The number of processes, and so of nodes, that each replica of the CLUSTER has.
-    pub fn processes_of(&self, cluster: ClusterId) -> u32 {
-        self.processes.get(&cluster).copied().unwrap_or(1)
-    }
-
-    /// Whether the CLUSTER's replicas may be placed on the node.
-    pub fn allows(&self, cluster: ClusterId, node: NodeId) -> bool {
-        let allowed = self.allowed_nodes.get(&cluster);
-        allowed.is_none_or(|nodes| nodes.contains(&node))
     }
 
     /// The role of this name, which may be a predefined one.
@@ -294,9 +215,3 @@ impl Catalog {
 /// The first superuser, who owns the default objects. PostgreSQL uses the same id. Other superusers
 /// get user ids.
 pub const DEFAULT_ROLE: RoleId = RoleId(10);
-
-/// CLUSTER `quickstart`.
-pub const DEFAULT_CLUSTER: ClusterId = ClusterId(1);
-
-/// The longest RETAIN HISTORY: 30 days. History is in memory and in every snapshot.
-pub const RETAINED_US_MAX: u64 = 30 * 86_400_000_000;

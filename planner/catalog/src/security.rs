@@ -111,22 +111,25 @@ impl Catalog {
             is_barrier: false,
             is_invoker: false,
         };
-        self.security.get(&relation).map_or(&NONE, |found| found)
+        self.properties
+            .of(relation)
+            .security
+            .as_deref()
+            .unwrap_or(&NONE)
     }
 
     pub fn set_security(&mut self, relation: GlobalId, security: &RelationSecurity) {
-        if *security == RelationSecurity::default() {
-            self.security.remove(&relation);
-        } else {
-            self.security.insert(relation, Arc::new(security.clone()));
-        }
+        let is_default = *security == RelationSecurity::default();
+        let security = (!is_default).then(|| Arc::new(security.clone()));
+        self.properties
+            .change(relation, |of| of.security = security);
     }
 
     /// All policies, each with its relation.
     pub fn policies(&self) -> impl Iterator<Item = (GlobalId, &Arc<Policy>)> {
-        self.security
-            .iter()
-            .flat_map(|(relation, of)| of.policies.iter().map(move |policy| (*relation, policy)))
+        self.properties
+            .secured()
+            .flat_map(|(relation, of)| of.policies.iter().map(move |policy| (relation, policy)))
     }
 
     pub fn policy(&self, id: GlobalId) -> Option<(GlobalId, &Arc<Policy>)> {

@@ -34,14 +34,23 @@ pub struct ClusterSize {
 }
 
 impl Catalog {
+    /// The CLUSTERs that have a SIZE.
+    pub fn sizes(&self) -> impl Iterator<Item = (ClusterId, &ClusterSize)> {
+        let clusters = self.clusters.values();
+        clusters.filter_map(|cluster| Some((cluster.id, cluster.size.as_ref()?)))
+    }
+
+    fn size_of(&self, cluster: ClusterId) -> Option<&ClusterSize> {
+        self.clusters.get(&cluster)?.size.as_ref()
+    }
+
     pub fn size_name(&self, cluster: ClusterId) -> Option<&str> {
-        self.sizes.get(&cluster).map(|of| of.size.name.as_str())
+        self.size_of(cluster).map(|of| of.size.name.as_str())
     }
 
     /// The size of a CLUSTER whose replicas run on pool nodes.
     pub fn pool_size(&self, cluster: ClusterId) -> Option<&ReplicaSize> {
-        self.sizes
-            .get(&cluster)
+        self.size_of(cluster)
             .filter(|of| of.is_pooled)
             .map(|of| &of.size)
     }

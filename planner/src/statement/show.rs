@@ -104,10 +104,10 @@ fn show_create(
         ObjectKind::Cluster => {
             let cluster = session.cluster(Some(&name.name))?;
             let mut sql = format!("CREATE CLUSTER {} (", quote(&cluster.name));
-            if let Some(of) = session.catalog.sizes.get(&cluster.id) {
+            if let Some(of) = &cluster.size {
                 sql.push_str(&format!("SIZE '{}'", of.size.name));
             } else {
-                if let Some(processes) = session.catalog.processes.get(&cluster.id) {
+                if let processes @ 2.. = cluster.processes {
                     sql.push_str(&format!("PROCESSES {processes}, "));
                 }
                 sql.push_str(&format!("WORKERS {}", cluster.workers));
@@ -116,8 +116,12 @@ fn show_create(
                 }
             }
             sql.push_str(&format!(", REPLICATION FACTOR {}", cluster.replicas.len()));
-            if let Some(nodes) = session.catalog.allowed_nodes.get(&cluster.id) {
-                let nodes: Vec<String> = nodes.iter().map(|node| node.0.to_string()).collect();
+            if !cluster.allowed_nodes.is_empty() {
+                let nodes: Vec<String> = cluster
+                    .allowed_nodes
+                    .iter()
+                    .map(|node| node.0.to_string())
+                    .collect();
                 sql.push_str(&format!(", PLACEMENT ({})", nodes.join(", ")));
             }
             sql.push(')');
@@ -246,7 +250,7 @@ fn list_objects(session: &SessionView<'_>, show: &ShowObjects) -> Result<List, S
                 .clusters
                 .values()
                 .map(|c| {
-                    let size = match (catalog.sizes.get(&c.id), catalog.processes_of(c.id)) {
+                    let size = match (&c.size, c.processes) {
                         (Some(of), _) => of.size.name.clone(),
                         (None, 1) => format!("{} workers", c.workers),
                         (None, processes) => {

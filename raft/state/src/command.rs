@@ -26,7 +26,7 @@ use catalog::settings::{SettingsOf, Values};
 use catalog::size::{ClusterSize, ServiceId};
 use catalog::temporary::OnCommit;
 use catalog::types::UserType;
-use catalog::{Cluster, Database, Item, Role, Schema, SequencePosition, Subject};
+use catalog::{ClusterDefinition, Database, Item, Role, Schema, SequencePosition, Subject};
 use repr::{
     ClusterId, DatabaseId, Diff, GlobalId, Level, NodeId, ReplicaId, RoleId, Row, SchemaId,
     ShardId, Timestamp,
@@ -343,7 +343,7 @@ pub enum CatalogOp {
     CreateDatabase(Database),
     CreateSchema(Schema),
     CreateRole(Role),
-    CreateCluster(Cluster),
+    CreateCluster(ClusterDefinition),
     /// Creates the item, and for a table its shard with one key space per constraint. For an item
     /// with a plan, also takes the CLUSTER's input holds on `plan.shards` at the entry's timestamp
     /// and sets `plan.as_of`. The gateway assigns the ids, from `catalog.next_id` on, on condition
@@ -361,7 +361,7 @@ pub enum CatalogOp {
         name: String,
     },
     /// Replaces the CLUSTER with the same id: settings, replicas, a higher incarnation.
-    UpdateCluster(Cluster),
+    UpdateCluster(ClusterDefinition),
     /// No item may use the CLUSTER.
     DropCluster(ClusterId),
     /// The role must not own anything.

@@ -218,7 +218,7 @@ pub(super) fn spread_over_zones(
 
 /// Gives a replica a successor, unless the catalog has changed since this state.
 pub fn replace_replica(state: &State, cluster: &Cluster, replica: ReplicaId) -> Command {
-    let mut cluster = cluster.clone();
+    let mut cluster = cluster.definition();
     for id in cluster.replicas.iter_mut().filter(|id| **id == replica) {
         *id = ReplicaId(state.catalog().next_id);
     }

@@ -1,8 +1,8 @@
 //! The number of replicas of a new environment's CLUSTER: as many as the allowed nodes can run, at
 //! most three, until a user chooses another number.
 
-use catalog::Cluster;
 use catalog::session::{Gateway, Session};
+use catalog::{Cluster, ClusterDefinition};
 use repr::ReplicaId;
 use state::command::{CatalogOp, Check, Token, Txn};
 use state::state::SYSTEM_NODE;
@@ -19,11 +19,9 @@ pub(super) fn adjust(state: &State, cluster: &Cluster, nodes: &Nodes) -> Option<
     }
     let members = state.members().core_nodes();
     let active = members.filter(|node| {
-        node.status == NodeStatus::Active
-            && node.incarnation > 0
-            && nodes.allows(cluster.id, node.id)
+        node.status == NodeStatus::Active && node.incarnation > 0 && cluster.allows(node.id)
     });
-    let processes = state.catalog().processes_of(cluster.id) as usize;
+    let processes = cluster.processes as usize;
     let wanted = (active.count() / processes).clamp(1, REPLICAS_MAX);
     let mut replicas = cluster.replicas.clone();
     if replicas.len() == wanted {
@@ -41,9 +39,9 @@ pub(super) fn adjust(state: &State, cluster: &Cluster, nodes: &Nodes) -> Option<
     }
     Some(update(
         state,
-        Cluster {
+        ClusterDefinition {
             replicas,
-            ..cluster.clone()
+            ..cluster.definition()
         },
     ))
 }
@@ -64,7 +62,7 @@ fn how_dispensable(state: &State, cluster: &Cluster, nodes: &Nodes, replica: Rep
 /// increases the catalog's version. It belongs to no session: its token names a node that does not
 /// exist and is numbered by the catalog's version. So it is executed at most once, however often it
 /// is proposed.
-pub(super) fn update(state: &State, cluster: Cluster) -> Command {
+pub(super) fn update(state: &State, cluster: ClusterDefinition) -> Command {
     let version = state.catalog().version;
     let session = Session {
         gateway: Gateway {

@@ -3,7 +3,7 @@
 
 use super::{GRACE, Handovers, Liveness, Survival, decide, voters_among, zone_reports};
 use catalog::session::{Gateway, Session};
-use catalog::{Cluster, DEFAULT_CLUSTER};
+use catalog::{ClusterDefinition, DEFAULT_CLUSTER};
 use goldenscript::Context;
 use proptest::prelude::*;
 use protocol::cluster::BuildProgress;
@@ -138,7 +138,7 @@ impl World {
 
     fn create(&mut self, replicas: u64) {
         let id = self.state.catalog().next_id;
-        let cluster = Cluster {
+        let cluster = ClusterDefinition {
             id: ClusterId(id),
             name: format!("c{id}"),
             incarnation: 1,
@@ -154,7 +154,7 @@ impl World {
             return;
         };
         let next = self.state.catalog().next_id;
-        let mut cluster = Cluster::clone(cluster);
+        let mut cluster = cluster.definition();
         let all = cluster.replicas.iter().copied();
         let all = all.chain((next..next + replicas).map(ReplicaId));
         cluster.replicas = all.take(replicas as usize).collect();
@@ -169,10 +169,10 @@ impl World {
         let cluster = catalog.cluster_by_name(name).ok_or("a cluster")?;
         let next = catalog.next_id;
         let count = cluster.replicas.len() as u64;
-        let cluster = Cluster {
+        let cluster = ClusterDefinition {
             workers,
             replicas: (next..next + count).map(ReplicaId).collect(),
-            ..Cluster::clone(cluster)
+            ..cluster.definition()
         };
         self.catalog(vec![CatalogOp::UpdateCluster(cluster)]);
         Ok(())
@@ -181,7 +181,7 @@ impl World {
     /// Sets PROCESSES, which replaces all replicas.
     fn spread(&mut self, id: ClusterId, processes: u32) {
         let catalog = self.state.catalog();
-        let mut cluster = Cluster::clone(&catalog.clusters[&id]);
+        let mut cluster = catalog.clusters[&id].definition();
         let ids = (catalog.next_id..).map(ReplicaId);
         cluster.replicas = ids.take(cluster.replicas.len()).collect();
         self.catalog(vec![

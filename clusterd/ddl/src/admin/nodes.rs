@@ -355,11 +355,9 @@ fn check_enough_remain(state: &State, id: NodeId) -> Result<()> {
 
 /// A CLUSTER whose PLACEMENT contains this node and no other present one.
 fn confined_to(state: &State, id: NodeId) -> Option<&Arc<Cluster>> {
-    let catalog = state.catalog();
-    let mut all = catalog.allowed_nodes.iter();
-    let (cluster, _) = all.find(|(_, nodes)| {
+    state.catalog().clusters.values().find(|cluster| {
+        let nodes = &cluster.allowed_nodes;
         let mut others = nodes.iter().filter(|node| **node != id);
         nodes.contains(&id) && !others.any(|node| find_node(state, *node).is_ok())
-    })?;
-    catalog.clusters.get(cluster)
+    })
 }

@@ -45,18 +45,14 @@ impl ClusterSettings {
         }
     }
 
-    pub fn of(catalog: &Catalog, cluster: &Cluster) -> ClusterSettings {
+    pub fn of(cluster: &Cluster) -> ClusterSettings {
         ClusterSettings {
-            size: catalog.sizes.get(&cluster.id).cloned(),
-            processes: catalog.processes_of(cluster.id),
+            size: cluster.size.clone(),
+            processes: cluster.processes,
             workers: cluster.workers,
             memory_limit_bytes: cluster.memory_limit_bytes,
             replicas: cluster.replicas.len(),
-            placement: catalog
-                .allowed_nodes
-                .get(&cluster.id)
-                .cloned()
-                .unwrap_or_default(),
+            placement: cluster.allowed_nodes.clone(),
         }
     }
 
@@ -137,7 +133,7 @@ impl ClusterSettings {
         }
         let added = self.pool_nodes().saturating_sub(old.pool_nodes());
         let all = catalog
-            .sizes
+            .clusters
             .keys()
             .flat_map(|id| catalog.services_of(*id))
             .count()

@@ -37,7 +37,7 @@ pub(crate) async fn alter_and_wait(
         .check_no_script("ALTER CLUSTER ... WAIT UNTIL READY")?;
     let (adapter, catalog) = (Arc::clone(attempt.adapter), point.state.catalog());
     let known = cluster(catalog, alter.id)?;
-    let old = ClusterSettings::of(catalog, known);
+    let old = ClusterSettings::of(known);
     let ops = alter_cluster(&adapter, attempt.messages, alter, catalog)?;
     // A cancel must not drop this future: its error has to say that the change stays.
     let _waiting = attempt.cancel.commit();
@@ -179,7 +179,7 @@ async fn roll_back(
         let state = statement_read_point(attempt).await?.state;
         let catalog = state.catalog();
         let known = catalog.clusters.get(&id);
-        let Some(known) = known.filter(|known| ClusterSettings::of(catalog, known) == *new) else {
+        let Some(known) = known.filter(|known| ClusterSettings::of(known) == *new) else {
             return Ok(Some("another one has followed".to_owned()));
         };
         if let Err(error) = old.check_pool(new, attempt.adapter, catalog) {

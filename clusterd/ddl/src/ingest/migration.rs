@@ -172,11 +172,13 @@ fn run_steps(
             let table = point.state.catalog().item(migration.table);
             migration.keep_stored_types(
                 table.and_then(|of| of.columns()).unwrap_or_default(),
-                !point
+                point
                     .state
                     .catalog()
-                    .retentions
-                    .contains_key(&migration.table),
+                    .properties
+                    .of(migration.table)
+                    .retention
+                    .is_none(),
             );
         }
         migration.run(attempt, point)?;

@@ -131,7 +131,9 @@ impl Definitions for ViewDefinitions<'_> {
     }
 
     fn is_restricted(&self, catalog: &Catalog, view: GlobalId) -> bool {
-        let role = self.current_user.filter(|_| !catalog.security.is_empty());
+        let role = self
+            .current_user
+            .filter(|_| catalog.properties.has_security());
         role.is_some_and(|name| {
             Authorizer::of(catalog, name).map_or(true, |guard| guard.is_restricted([view]))
         })

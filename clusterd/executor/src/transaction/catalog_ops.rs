@@ -128,9 +128,9 @@ fn losing_history<'a>(txn: &Transaction, ops: &[CatalogOp], catalog: &'a Catalog
         return vec![];
     }
     // A dataflow that this transaction has made has no history yet.
-    let retaining = catalog.retentions.keys();
-    let retaining = retaining.filter(|id| !txn.unreadable().contains(*id));
-    let items = retaining.filter_map(|id| catalog.item(*id));
+    let retaining = catalog.properties.retentions().map(|(id, _)| id);
+    let retaining = retaining.filter(|id| !txn.unreadable().contains(id));
+    let items = retaining.filter_map(|id| catalog.item(id));
     let items = items.filter(|item| ops.iter().any(|op| ends_history(catalog, op, item)));
     items.map(|item| &**item).collect()
 }

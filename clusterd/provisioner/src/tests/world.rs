@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bootstrap::Token;
-use catalog::Cluster;
+use catalog::ClusterDefinition;
 use catalog::session::{Gateway, Session};
 use catalog::size::{ClusterSize, ReplicaSize};
 use controller::placement::{self, Liveness};
@@ -113,8 +113,8 @@ impl World {
                 processes,
             } => self.set_size(replicas, processes),
             Event::DropCluster => {
-                let sized = self.state.catalog().sizes.keys();
-                self.change_catalog(sized.copied().map(CatalogOp::DropCluster).collect());
+                let sized = self.state.catalog().sizes().map(|(id, _)| id);
+                self.change_catalog(sized.map(CatalogOp::DropCluster).collect());
             }
             Event::Upgrade => services.values_mut().for_each(|of| of.is_outdated = true),
             Event::LosePoolVolume => {
@@ -236,7 +236,7 @@ impl World {
             },
             state,
         ) = (&self.platform, &self.state);
-        let clusters = || state.catalog().sizes.keys().copied();
+        let clusters = || state.catalog().sizes().map(|(id, _)| id);
         let wanted = BTreeSet::from_iter(clusters().flat_map(|id| state.catalog().services_of(id)));
         let is_placed = |id| {
             state
@@ -366,7 +366,7 @@ impl World {
 
     fn set_size(&mut self, replicas: usize, processes: u32) {
         let catalog = self.state.catalog();
-        let known = catalog.sizes.keys().next().copied();
+        let known = catalog.sizes().next().map(|(id, _)| id);
         let cluster = known.unwrap_or(ClusterId(catalog.next_id));
         let put = if known.is_some() {
             CatalogOp::UpdateCluster
@@ -382,7 +382,7 @@ impl World {
             disk_bytes: 1,
         };
         self.change_catalog(vec![
-            put(Cluster {
+            put(ClusterDefinition {
                 id: cluster,
                 name: "c".to_owned(),
                 incarnation: 1,

@@ -419,7 +419,7 @@ impl OptimizerCatalog for CatalogOracle<'_> {
         let is_built = |a: &Arrangement| self.is_built(a.export) || !is_stored || a.export == id;
         found.retain(|a| is_built(a) && (self.with_outdated || !self.is_outdated(id, a)));
         found.retain(|a| !self.skipped.contains(&a.export));
-        found.retain(|a| !self.catalog.narrow_indexes.contains(&a.export));
+        found.retain(|a| !self.catalog.properties.of(a.export).is_narrow);
         found.retain(|a| {
             !self
                 .catalog

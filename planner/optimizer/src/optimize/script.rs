@@ -16,8 +16,8 @@ use crate::transform::inline_views::{KeepViews, inline_views};
 use crate::transform::pipeline::{FINAL, LOGICAL, MAINTAINED, changed_by, logical};
 use catalog::replan::Replans;
 use catalog::{
-    Catalog, Cluster, Column, Database, Index, IndexKey, Item, ItemKind, KeyConstraint,
-    KeyConstraintKind, MaterializedView, Plan, Role, Schema, Table, View,
+    Catalog, Cluster, ClusterDefinition, Column, Database, Index, IndexKey, Item, ItemKind,
+    KeyConstraint, KeyConstraintKind, MaterializedView, Plan, Role, Schema, Table, View,
 };
 use goldenscript::Command;
 use plan::explain::{Names, explain_dataflow, explain_mir};
@@ -194,7 +194,7 @@ impl Runner {
             owner: role,
         };
         catalog.schemas.insert(SCHEMA, Arc::new(schema));
-        let cluster = Cluster {
+        let cluster = ClusterDefinition {
             id: CLUSTER,
             name: "c".to_owned(),
             incarnation: 1,
@@ -202,7 +202,9 @@ impl Runner {
             memory_limit_bytes: None,
             replicas: vec![],
         };
-        catalog.clusters.insert(CLUSTER, Arc::new(cluster));
+        catalog
+            .clusters
+            .insert(CLUSTER, Arc::new(Cluster::new(cluster)));
         Runner {
             catalog,
             rows: BTreeMap::new(),

@@ -195,5 +195,7 @@ features! {
         UpstreamMigrations,
         /// The options of sinks that release 0.4.0 lacks, and SET FROM for all sinks.
         SinkOptions,
+        /// A snapshot has all properties of an item in one frame.
+        ItemProperties,
     }
 }

@@ -112,7 +112,10 @@ pub(super) fn drop_owned(
         force: false,
     };
     let mut dropped = drop_all(session, &drop, dropped, wanted, &[])?;
-    let protected = catalog.security.keys().filter_map(|id| catalog.item(*id));
+    let protected = catalog
+        .properties
+        .secured()
+        .filter_map(|(id, _)| catalog.item(id));
     for relation in protected.filter(|item| here.contains(&item.schema)) {
         let mut policies = catalog.security_of(relation.id).policies.iter();
         // Otherwise a role could free itself from a restrictive policy.

@@ -153,8 +153,9 @@ pub fn can_retain(item: &Item) -> bool {
 /// stored text does not have them.
 pub(crate) fn with_options(catalog: &Catalog, item: &Item, sql: String) -> String {
     let retention = catalog
-        .retentions
-        .get(&item.id)
+        .properties
+        .of(item.id)
+        .retention
         .map(|retention| format!("RETAIN HISTORY = FOR '{}'", interval_text(retention.for_us)));
     let ttl = Vec::from_iter(
         ttl_options(catalog, item)

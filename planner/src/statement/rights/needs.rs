@@ -489,7 +489,7 @@ impl Needs {
                 waiting.extend(own.iter());
                 self.extend(&own);
             }
-            let above = maintained.filter(|id| *id != view.id && !catalog.security.is_empty());
+            let above = maintained.filter(|id| *id != view.id && catalog.properties.has_security());
             if let Some(above) = above.and_then(|id| catalog.item(id)) {
                 let by = Holder::of_inputs(catalog, above, maintained);
                 for relation in view_mentions(catalog, view)?.inlined_relations() {

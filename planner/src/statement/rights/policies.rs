@@ -179,7 +179,7 @@ impl Authorizer<'_> {
             needs: Needs::default(),
             path: vec![],
         };
-        if !self.catalog.security.is_empty() {
+        if self.catalog.properties.has_security() {
             search.visit(needs)?;
         }
         Ok((search.found, search.needs))
@@ -188,7 +188,8 @@ impl Authorizer<'_> {
     /// Whether policies apply when the role reads these relations, or that cannot be found out.
     pub fn is_restricted(&self, relations: impl IntoIterator<Item = GlobalId>) -> bool {
         let policies = || self.policies(&Needs::of_reading(relations, self.catalog)?);
-        !self.catalog.security.is_empty() && policies().map_or(true, |found| found.is_restricted())
+        self.catalog.properties.has_security()
+            && policies().map_or(true, |found| found.is_restricted())
     }
 
     /// As [`Authorizer::check_needs`], for a dataflow, which has all rows of its inputs.

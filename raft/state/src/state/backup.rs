@@ -68,8 +68,10 @@ impl State {
             state.manifest.parts[id].holders = [super::FIRST_NODE].into();
         }
         let mut catalog = Catalog::clone(&state.catalog);
-        // The nodes in it belong to the old environment.
-        catalog.allowed_nodes.clear();
+        // The nodes of a PLACEMENT belong to the old environment.
+        for cluster in catalog.clusters.values_mut() {
+            Arc::make_mut(cluster).allowed_nodes.clear();
+        }
         let catalog = Arc::new(catalog);
         state.catalog = Arc::clone(&catalog);
         // Dataflows are built again from the current contents of the tables.

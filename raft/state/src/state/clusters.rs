@@ -1,26 +1,25 @@
 //! Catalog operations that set the size of a CLUSTER.
 
-use catalog::PROCESSES_MAX;
 use catalog::size::ClusterSize;
+use catalog::{Cluster, PROCESSES_MAX};
 use repr::ClusterId;
 
 use super::State;
 use crate::command::Outcome;
 
 impl State {
+    pub(super) fn cluster_mut(&mut self, id: ClusterId) -> Result<&mut Cluster, Outcome> {
+        self.catalog_mut()
+            .cluster_mut(id)
+            .ok_or(Outcome::CatalogMoved)
+    }
+
     pub(super) fn set_size(
         &mut self,
         id: ClusterId,
         size: Option<&ClusterSize>,
     ) -> Result<(), Outcome> {
-        if !self.catalog.clusters.contains_key(&id) {
-            return Err(Outcome::CatalogMoved);
-        }
-        let sizes = &mut self.catalog_mut().sizes;
-        match size {
-            Some(size) => sizes.insert(id, size.clone()),
-            None => sizes.remove(&id),
-        };
+        self.cluster_mut(id)?.size = size.cloned();
         Ok(())
     }
 
@@ -34,11 +33,7 @@ impl State {
             let reason = format!("the replicas of {id} cannot have {processes} processes");
             return Err(Outcome::Invalid { reason });
         }
-        let all = &mut self.catalog_mut().processes;
-        match processes {
-            1 => all.remove(&id),
-            _ => all.insert(id, processes),
-        };
+        self.cluster_mut(id)?.processes = processes;
         Ok(())
     }
 

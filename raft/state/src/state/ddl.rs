@@ -14,8 +14,8 @@ use crate::command::{CatalogOp, Outcome};
 use catalog::access::{Membership, RoleDetails};
 use catalog::grants::{DefaultsOf, Grant, Grants};
 use catalog::{
-    Catalog, Cluster, Database, Item, ItemKind, KeyConstraint, Plan, Role, Schema, Sequence,
-    Subject, Table,
+    Catalog, Cluster, ClusterDefinition, Database, Item, ItemKind, KeyConstraint, Plan, Role,
+    Schema, Sequence, Subject, Table,
 };
 
 /// Ids that a transaction assigns. Each must be at least the next id of the catalog before the
@@ -94,7 +94,7 @@ impl State {
         }
     }
 
-    pub(super) fn raise_level(&mut self, level: Level) {
+    pub(crate) fn raise_level(&mut self, level: Level) {
         let version = self.applied;
         let catalog = self.catalog_mut();
         catalog.level = level;
@@ -103,7 +103,7 @@ impl State {
         catalog.version = version;
     }
 
-    pub(super) fn catalog_mut(&mut self) -> &mut Catalog {
+    pub(crate) fn catalog_mut(&mut self) -> &mut Catalog {
         Arc::make_mut(&mut self.catalog)
     }
 
@@ -147,9 +147,6 @@ impl State {
                 let catalog = self.catalog_mut();
                 let gone = catalog.clusters.remove(id);
                 gone.ok_or(Outcome::CatalogMoved)?;
-                catalog.allowed_nodes.remove(id);
-                catalog.processes.remove(id);
-                catalog.sizes.remove(id);
                 self.members.forget_cluster(&self.catalog, *id);
                 Ok(())
             }
@@ -463,7 +460,11 @@ impl State {
         Ok(())
     }
 
-    fn create_cluster(&mut self, cluster: &Cluster, ids: &mut Ids) -> Result<(), Outcome> {
+    fn create_cluster(
+        &mut self,
+        cluster: &ClusterDefinition,
+        ids: &mut Ids,
+    ) -> Result<(), Outcome> {
         ids.take(cluster.id.0)?;
         free(
             self.catalog.cluster_by_name(&cluster.name).is_some(),
@@ -475,11 +476,11 @@ impl State {
             .try_for_each(|replica| ids.take(replica.0))?;
         self.catalog_mut()
             .clusters
-            .insert(cluster.id, Arc::new(cluster.clone()));
+            .insert(cluster.id, Arc::new(Cluster::new(cluster.clone())));
         Ok(())
     }
 
-    fn update_cluster(&mut self, cluster: &Cluster) -> Result<(), Outcome> {
+    fn update_cluster(&mut self, cluster: &ClusterDefinition) -> Result<(), Outcome> {
         let old = self
             .catalog
             .clusters
@@ -509,6 +510,7 @@ impl State {
             return Err(Outcome::CatalogMoved);
         }
         let workers = old.workers;
+        let updated = old.with_definition(cluster.clone());
         let next_replica = cluster
             .replicas
             .iter()
@@ -517,9 +519,7 @@ impl State {
             .unwrap_or(0);
         let catalog = self.catalog_mut();
         catalog.next_id = catalog.next_id.max(next_replica);
-        catalog
-            .clusters
-            .insert(cluster.id, Arc::new(cluster.clone()));
+        catalog.clusters.insert(cluster.id, Arc::new(updated));
         self.holds
             .raise_incarnation(cluster.id, cluster.incarnation);
         self.members
@@ -533,15 +533,10 @@ impl State {
         let there = nodes
             .iter()
             .all(|node| self.members.present_node(*node).is_ok());
-        if !there || !self.catalog.clusters.contains_key(&id) {
+        if !there {
             return Err(Outcome::CatalogMoved);
         }
-        let allowed = &mut self.catalog_mut().allowed_nodes;
-        if nodes.is_empty() {
-            allowed.remove(&id)
-        } else {
-            allowed.insert(id, nodes.clone())
-        };
+        self.cluster_mut(id)?.allowed_nodes.clone_from(nodes);
         Ok(())
     }
 
@@ -722,7 +717,7 @@ impl State {
             indexes
                 .iter()
                 .for_each(|index| self.drop_next_dataflow(*index));
-            self.catalog_mut().narrow_indexes.extend(indexes);
+            self.catalog_mut().properties.mark_narrow(indexes);
         }
         self.replace_item(old, item, ts)
     }
@@ -758,7 +753,9 @@ impl State {
             }
             (_, _) => {
                 self.drop_next_dataflow(item.id);
-                self.catalog_mut().narrow_indexes.remove(&item.id);
+                self.catalog_mut()
+                    .properties
+                    .change(item.id, |of| of.is_narrow = false);
                 self.start_plan(item.clone(), ts)?
             }
         };
@@ -796,9 +793,7 @@ impl State {
         let catalog = self.catalog_mut();
         let item = catalog.items.remove(&id)?;
         catalog.names.remove(&(item.schema, item.name.clone()));
-        catalog.narrow_indexes.remove(&id);
-        catalog.retentions.remove(&id);
-        catalog.security.remove(&id);
+        catalog.properties.remove(id);
         self.forget_switches(id);
         Some(item)
     }

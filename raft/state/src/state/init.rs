@@ -2,7 +2,8 @@
 
 use super::State;
 use catalog::{
-    Catalog, Cluster, DEFAULT_CLUSTER, DEFAULT_ROLE, Database, FIRST_USER_ID, Role, Schema,
+    Catalog, Cluster, ClusterDefinition, DEFAULT_CLUSTER, DEFAULT_ROLE, Database, FIRST_USER_ID,
+    Role, Schema,
 };
 use repr::{DatabaseId, ReplicaId, RoleId, SchemaId};
 use std::sync::Arc;
@@ -66,7 +67,7 @@ fn catalog(superusers: &[String], index: u64) -> Catalog {
         owner: DEFAULT_ROLE,
     };
     catalog.schemas.insert(DEFAULT_SCHEMA, Arc::new(schema));
-    let cluster = Cluster {
+    let cluster = ClusterDefinition {
         id: DEFAULT_CLUSTER,
         name: "quickstart".into(),
         incarnation: 1,
@@ -74,7 +75,9 @@ fn catalog(superusers: &[String], index: u64) -> Catalog {
         memory_limit_bytes: None,
         replicas: vec![DEFAULT_REPLICA],
     };
-    catalog.clusters.insert(DEFAULT_CLUSTER, Arc::new(cluster));
+    catalog
+        .clusters
+        .insert(DEFAULT_CLUSTER, Arc::new(Cluster::new(cluster)));
     catalog
 }
 

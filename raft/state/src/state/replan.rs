@@ -106,7 +106,7 @@ impl State {
             replans.earlier.insert(before, earlier);
             let item = with_plan(&old, next);
             let catalog = Arc::make_mut(&mut self.catalog);
-            catalog.narrow_indexes.remove(&id);
+            catalog.properties.change(id, |of| of.is_narrow = false);
             catalog.items.put(Arc::new(item));
         }
         self.holds.release_unneeded(&self.catalog);

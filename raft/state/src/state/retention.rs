@@ -60,8 +60,8 @@ impl State {
     }
 
     fn retained_by_setting(&self, id: GlobalId) -> Option<Timestamp> {
-        let Retention { for_us, from } = self.catalog.retentions.get(&id)?;
-        Some(self.last_ts.saturating_sub(*for_us).max(*from))
+        let Retention { for_us, from } = self.catalog.properties.of(id).retention?;
+        Some(self.last_ts.saturating_sub(for_us).max(from))
     }
 
     /// A sink goes on with a subscription as of the last time that it has sent.
@@ -101,19 +101,19 @@ impl State {
             self.retained_by_setting(id)
         };
         let from = kept.unwrap_or(Timestamp::MAX).min(self.read_floor);
-        let retentions = &mut self.catalog_mut().retentions;
-        match for_us {
-            Some(for_us) => retentions.insert(id, Retention { for_us, from }),
-            None => retentions.remove(&id),
-        };
+        let retention = for_us.map(|for_us| Retention { for_us, from });
+        self.catalog_mut()
+            .properties
+            .change(id, |of| of.retention = retention);
         Ok(())
     }
 
     /// The settings stay, and their history begins now.
     pub(super) fn restart_retentions(&mut self) {
         let from = self.last_ts;
-        let restarted = |(id, old): (&GlobalId, &Retention)| (*id, Retention { from, ..*old });
-        let retentions = self.catalog.retentions.iter().map(restarted).collect();
-        self.catalog_mut().retentions = retentions;
+        let properties = &mut self.catalog_mut().properties;
+        for (id, old) in properties.clone().retentions() {
+            properties.change(id, |of| of.retention = Some(Retention { from, ..old }));
+        }
     }
 }

@@ -8,6 +8,7 @@
 
 mod read;
 mod rows;
+mod stored_catalog;
 
 use super::key_uses::{KeyUse, TableUse};
 use super::locks::{Owner, Waiting};
@@ -32,15 +33,15 @@ use catalog::settings::SessionSettings;
 use catalog::size::ClusterSize;
 use catalog::temporary::Temporary;
 use catalog::types::UserType;
-use catalog::{Catalog, Item, Items, Retention, Subject};
+use catalog::{Item, ItemProperties, Retention, Subject};
 use fault_injection::Bug;
-use imbl::OrdMap;
 use repr::{ClusterId, Diff, Feature, GlobalId, Level, NodeId, Row, ShardId, Timestamp};
 use rows::RowsFrame;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::sync::Arc;
+use stored_catalog::CatalogHeader;
 use table_engine::shard::{Cursor, StoredHeader, TreeKey};
 use table_engine::shard::{Layout, Shard};
 use thiserror::Error;
@@ -114,11 +115,11 @@ enum Frame {
     Members(Box<Members>),
     /// The leaving replicas, if there are any. Comes after the members.
     Leaving(LeavingReplicas),
-    /// [`Catalog::allowed_nodes`], if there are any.
+    /// The PLACEMENT of each CLUSTER that has one, if there are any.
     AllowedNodes(BTreeMap<ClusterId, BTreeSet<NodeId>>),
-    /// [`Catalog::level`], if above 0.
+    /// `Catalog::level`, if above 0.
     Level(Level),
-    /// [`Catalog::replans`], if not empty.
+    /// `Catalog::replans`, if not empty.
     Replans(Arc<Replans>),
     /// How much more than the limit the attempt may stage, if anything. Comes after its
     /// [`Frame::StagedAttempt`].
@@ -129,11 +130,11 @@ enum Frame {
     Layouts(BTreeMap<ShardId, Layout>),
     /// How far the sequences have come, if there are any.
     Sequences(Arc<BTreeMap<GlobalId, SequenceValue>>),
-    /// Some of [`Catalog::rules`], if there are any.
+    /// Some of `Catalog::rules`, if there are any.
     Rules(Vec<(GlobalId, Vec<Rule>)>),
-    /// [`Catalog::narrow_indexes`], if there are any.
+    /// The indexes with [`ItemProperties::is_narrow`], if there are any.
     NarrowIndexes(BTreeSet<GlobalId>),
-    /// [`Catalog::comments`], in several frames if there are many.
+    /// `Catalog::comments`, in several frames if there are many.
     Comments(Vec<(Subject, String)>),
     /// When keys that foreign keys refer to were last used, if any were.
     TableUses(BTreeMap<ShardId, TableUse>),
@@ -142,36 +143,36 @@ enum Frame {
     LockOwners(Vec<(Session, Arc<Owner>)>),
     /// Some of the requests for locks that wait, in their order.
     LockRequests(Vec<Arc<Waiting>>),
-    /// Some of [`Catalog::types`], if there are any.
+    /// Some of `Catalog::types`, if there are any.
     Types(Vec<Arc<UserType>>),
-    /// [`Catalog::temporary`], if there are any.
+    /// `Catalog::temporary`, if there are any.
     Temporary(Arc<Temporary>),
-    /// [`Catalog::access`], if not empty.
+    /// `Catalog::access`, if not empty.
     Access(Arc<RoleGraph>),
     /// [`Members::server_authority`], if there is one. Comes after [`Frame::Members`].
     ServerAuthority(Authority),
-    /// [`Catalog::grants`], if not empty.
+    /// `Catalog::grants`, if not empty.
     Grants(Arc<Grants>),
     /// Some of [`State::audit`], with their numbers and times.
     Audit(Vec<(u64, Timestamp, AuditEvent)>),
     /// [`Members::keys`], if there are any. Comes after [`Frame::Members`].
     Keys(Box<Keys>),
-    /// [`Catalog::settings`], if there are any.
+    /// `Catalog::settings`, if there are any.
     Settings(Arc<SessionSettings>),
-    /// One of [`Catalog::externals`].
+    /// One of `Catalog::externals`.
     External(Arc<External>),
-    /// [`Catalog::logins`], if not empty.
+    /// `Catalog::logins`, if not empty.
     Logins(Arc<Logins>),
-    /// Some of [`Catalog::retentions`], if there are any.
+    /// [`ItemProperties::retention`] of some items.
     Retentions(Vec<(GlobalId, Retention)>),
     /// Updates of the first row of the next [`Frame::Rows`], which has too many for one frame. From
     /// feature level 1 on.
     EarlyUpdates(Vec<(Timestamp, Diff)>),
-    /// [`Catalog::replacements`], if not empty. From feature level 2 on.
+    /// `Catalog::replacements`, if not empty. From feature level 2 on.
     Replacements(Arc<Replacements>),
-    /// One of [`Catalog::functions`]. From feature level 2 on.
+    /// One of `Catalog::functions`. From feature level 2 on.
     Function(Arc<UserFunction>),
-    /// [`Catalog::processes`], if there are any. From feature level 2 on.
+    /// The PROCESSES of each CLUSTER that has several. From feature level 2 on.
     Processes(BTreeMap<ClusterId, u32>),
     /// [`Members::process_nodes`], if there are any. Comes after [`Frame::Members`].
     ProcessNodes(ProcessNodes),
@@ -192,14 +193,16 @@ enum Frame {
     },
     /// The shard's rows so far are sealed. The others follow.
     Sealed,
-    /// [`Catalog::sizes`], if there are any.
+    /// The SIZE of each CLUSTER that has one, if there are any.
     Sizes(BTreeMap<ClusterId, ClusterSize>),
     /// If there ever was a service. Comes after [`Frame::Members`].
     Pool(Pool),
-    /// One entry of [`Catalog::security`].
+    /// [`ItemProperties::security`] of one relation.
     Security(GlobalId, Arc<RelationSecurity>),
     /// If a node has a zone or is a preferred leader. Comes after [`Frame::Members`].
     Locations(Locations),
+    /// From [`Feature::ItemProperties`] on, instead of the frames of single properties.
+    Properties(GlobalId, ItemProperties),
 }
 
 /// How many events one frame has.
@@ -217,8 +220,7 @@ struct Header {
     read_floor: Timestamp,
     chain: u64,
     stored_bytes: u64,
-    /// Without items and names.
-    catalog: Catalog,
+    catalog: CatalogHeader,
     holds: BTreeMap<ClusterId, (u64, BTreeMap<ShardId, Timestamp>)>,
     leases: BTreeMap<Gateway, Timestamp>,
     gateways: BTreeMap<NodeId, u64>,
@@ -250,9 +252,9 @@ impl State {
         };
         frames.put(&Frame::Header(Box::new(self.header())))?;
         self.write_items(&mut frames)?;
-        if !self.catalog.allowed_nodes.is_empty() {
-            frames.put(&Frame::AllowedNodes(self.catalog.allowed_nodes.clone()))?;
-        }
+        frames.of_clusters(&self.catalog, Frame::AllowedNodes, |cluster| {
+            Some(cluster.allowed_nodes.clone()).filter(|nodes| !nodes.is_empty())
+        })?;
         if self.catalog.level > Level::default() {
             frames.put(&Frame::Level(self.catalog.level))?;
         }
@@ -266,18 +268,9 @@ impl State {
             frames.put(&Frame::Sequences(self.sequences.clone()))?;
         }
         self.write_rules(&mut frames)?;
-        if !self.catalog.narrow_indexes.is_empty() {
-            let narrow = self.catalog.narrow_indexes.clone();
-            frames.put(&Frame::NarrowIndexes(narrow))?;
-        }
+        frames.narrow_indexes(&self.catalog)?;
         self.write_comments(&mut frames)?;
-        let retentions: Vec<_> = self.catalog.retentions.clone().into_iter().collect();
-        for part in retentions.chunks(FRAME_KEYS) {
-            frames.put(&Frame::Retentions(part.to_vec()))?;
-        }
-        for (relation, security) in &self.catalog.security {
-            frames.put(&Frame::Security(*relation, Arc::clone(security)))?;
-        }
+        frames.properties(&self.catalog)?;
         self.write_key_uses(&mut frames)?;
         self.write_types(&mut frames)?;
         for function in self.catalog.functions.iter() {
@@ -313,15 +306,13 @@ impl State {
         if !self.members.all_leaving().is_empty() {
             frames.put(&Frame::Leaving(self.members.all_leaving().clone()))?;
         }
-        if !self.catalog.processes.is_empty() {
-            frames.put(&Frame::Processes(self.catalog.processes.clone()))?;
-        }
+        frames.of_clusters(&self.catalog, Frame::Processes, |cluster| {
+            (cluster.processes > 1).then_some(cluster.processes)
+        })?;
         if !self.members.process_nodes().is_empty() {
             frames.put(&Frame::ProcessNodes(self.members.process_nodes().clone()))?;
         }
-        if !self.catalog.sizes.is_empty() {
-            frames.put(&Frame::Sizes(self.catalog.sizes.clone()))?;
-        }
+        frames.of_clusters(&self.catalog, Frame::Sizes, |cluster| cluster.size.clone())?;
         if *self.members.pool() != Pool::default() {
             frames.put(&Frame::Pool(self.members.pool().clone()))?;
         }
@@ -402,11 +393,6 @@ impl State {
     }
 
     fn header(&self) -> Header {
-        let empty = Catalog {
-            items: Items::default(),
-            names: OrdMap::new(),
-            ..Catalog::clone(&self.catalog)
-        };
         Header {
             environment: self.environment,
             generation: self.generation,
@@ -415,7 +401,7 @@ impl State {
             read_floor: self.read_floor,
             chain: self.chain,
             stored_bytes: self.stored_bytes,
-            catalog: empty,
+            catalog: CatalogHeader::of(&self.catalog),
             holds: self
                 .holds
                 .inputs()

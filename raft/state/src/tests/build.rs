@@ -5,7 +5,7 @@ use crate::state::{DEFAULT_DATABASE, DEFAULT_SCHEMA, State};
 use catalog::rules::{Action, Deferral, ForeignKey, Rule};
 use catalog::session::{Gateway, Session};
 use catalog::{
-    Cluster, Column, DEFAULT_CLUSTER, DEFAULT_ROLE, Index, Item, ItemKind, KeyConstraint,
+    ClusterDefinition, Column, DEFAULT_CLUSTER, DEFAULT_ROLE, Index, Item, ItemKind, KeyConstraint,
     KeyConstraintKind, Plan, Schema, Sequence, Table,
 };
 use repr::{ClusterId, Datum, Diff, GlobalId, NodeId, ReplicaId, Row, SchemaId, ShardId, SqlType};
@@ -172,8 +172,8 @@ pub fn in_schema(item: &Item, schema: SchemaId) -> Arc<Item> {
     })
 }
 
-pub fn cluster(id: u64, replicas: Vec<ReplicaId>) -> Cluster {
-    Cluster {
+pub fn cluster(id: u64, replicas: Vec<ReplicaId>) -> ClusterDefinition {
+    ClusterDefinition {
         id: ClusterId(id),
         name: format!("c{id}"),
         incarnation: 1,

@@ -26,8 +26,8 @@ use catalog::rules::{
 use catalog::temporary::OnCommit;
 use catalog::types::{DomainCheck, DomainType, TypeKind, UserType};
 use catalog::{
-    Cluster, Column, ColumnDefault, DEFAULT_CLUSTER, DEFAULT_ROLE, Database, Identity, Item,
-    ItemKind, KeyConstraintKind, MaterializedView, Origin, Plan, Role, Schema, SequenceOwner,
+    ClusterDefinition, Column, ColumnDefault, DEFAULT_CLUSTER, DEFAULT_ROLE, Database, Identity,
+    Item, ItemKind, KeyConstraintKind, MaterializedView, Origin, Plan, Role, Schema, SequenceOwner,
     SequencePosition, Source, Subject, View,
 };
 use repr::{
@@ -95,7 +95,7 @@ fn every_kind_of_item() -> Vec<Arc<Item>> {
 }
 
 fn every_operation() -> Vec<CatalogOp> {
-    let cluster = Cluster {
+    let cluster = ClusterDefinition {
         id: ClusterId(1),
         name: "c".into(),
         incarnation: 2,
@@ -589,6 +589,41 @@ fn policies_keep_their_bytes() {
         (xxh3_64(&command.encode()), xxh3_64(&bytes)),
         (490298830415978033, 16819247265071674210)
     );
+}
+
+#[test]
+fn the_properties_of_an_item_keep_their_bytes_and_go_with_it() {
+    use catalog::security::RelationSecurity;
+    use catalog::{ItemProperties, Retention};
+    let security = RelationSecurity {
+        is_enabled: true,
+        ..RelationSecurity::default()
+    };
+    let properties = ItemProperties {
+        retention: Some(Retention { for_us: 7, from: 8 }),
+        security: Some(Arc::new(security)),
+        is_narrow: true,
+    };
+    assert_eq!(
+        repr::codec::encode(1, &properties),
+        [1, 3, 0, 7, 8, 1, 1, 0, 0, 0, 0, 2]
+    );
+    let table = GlobalId(16384);
+    for level in [Level(3), Level(4)] {
+        let mut state = with_tables();
+        state.raise_level(level);
+        let all = &mut state.catalog_mut().properties;
+        all.change(table, |of| of.clone_from(&properties));
+        let mut bytes = vec![];
+        state.write_snapshot(&mut bytes).unwrap();
+        let mut restored = State::read_snapshot(&mut &bytes[..]).unwrap();
+        assert_eq!(restored.catalog(), state.catalog());
+        assert!(restored.catalog().properties.has_security());
+        let mut drop = txn(token(1, 2, 2));
+        drop.catalog_ops = vec![CatalogOp::DropItems(vec![table])];
+        restored.apply(3, &batch(3000, vec![drop]));
+        assert_eq!(restored.catalog().properties, Default::default());
+    }
 }
 
 #[test]
@@ -1519,7 +1554,8 @@ fn changes_of_tables_keep_their_bytes() {
     );
     let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
     assert_eq!(restored.catalog(), state.catalog());
-    assert_eq!(restored.catalog().narrow_indexes.len(), 1);
+    let properties = restored.catalog().properties.iter();
+    assert_eq!(properties.filter(|(_, of)| of.is_narrow).count(), 1);
 }
 
 #[test]

@@ -541,14 +541,18 @@ impl Runner {
                 lines.push(format!("{replica} leaves {node} workers={workers}"));
             }
         }
-        for (cluster, processes) in &state.catalog().processes {
-            lines.push(format!("{cluster} has {processes} processes"));
+        let clusters = || state.catalog().clusters.values();
+        for cluster in clusters().filter(|cluster| cluster.processes > 1) {
+            lines.push(format!(
+                "{} has {} processes",
+                cluster.id, cluster.processes
+            ));
         }
         for (replica, nodes) in state.members().process_nodes() {
             lines.push(format!("{replica} runs on {nodes:?}"));
         }
-        for (cluster, nodes) in &state.catalog().allowed_nodes {
-            lines.push(format!("{cluster} allows {nodes:?}"));
+        for cluster in clusters().filter(|cluster| !cluster.allowed_nodes.is_empty()) {
+            lines.push(format!("{} allows {:?}", cluster.id, cluster.allowed_nodes));
         }
         if let Some(authority) = state.members().authority() {
             lines.push(format!("{authority:?}"));

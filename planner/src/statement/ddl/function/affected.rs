@@ -110,7 +110,7 @@ impl Affected {
     }
 
     fn follow(&mut self, catalog: &Catalog, mut waiting: Vec<GlobalId>) {
-        let has_texts = !catalog.functions.is_empty() || !catalog.security.is_empty();
+        let has_texts = !catalog.functions.is_empty() || catalog.properties.has_security();
         while has_texts && !waiting.is_empty() {
             let mut has_new_function = false;
             while let Some(id) = waiting.pop() {

@@ -33,7 +33,7 @@ pub(crate) fn using_objects(
     catalog: &Catalog,
     dropped: &BTreeSet<GlobalId>,
 ) -> Vec<(GlobalId, GlobalId)> {
-    if catalog.security.is_empty() {
+    if !catalog.properties.has_security() {
         return vec![];
     }
     let affected = Affected::by(catalog, dropped.iter().copied());

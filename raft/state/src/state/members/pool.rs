@@ -111,7 +111,7 @@ impl Members {
     /// The record of a service, or a new one.
     fn service(&self, catalog: &Catalog, id: ServiceId) -> Result<PoolService, Refusal> {
         let new = || {
-            let mut clusters = catalog.sizes.keys().copied();
+            let mut clusters = catalog.clusters.keys().copied();
             let cluster = clusters.find(|of| catalog.services_of(*of).any(|other| other == id))?;
             Some(PoolService {
                 cluster,

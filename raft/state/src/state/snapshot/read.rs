@@ -13,6 +13,7 @@ use table_engine::shard::{BatchBuilder, KeySpace, Layout, Shard, row_hash};
 use table_engine::shard::{StoreHandle, Tree};
 use xxhash_rust::xxh3::Xxh3;
 
+use super::stored_catalog::restore_clusters;
 use super::{
     FRAME_BYTES_MAX, Frame, Header, RowUpdates, SNAPSHOT_VERSION, ShardHeader, SnapshotError,
 };
@@ -81,9 +82,19 @@ impl State {
                     loader.members.restore_server_authority(authority);
                 }
                 Frame::Keys(keys) => loader.members.restore_keys(*keys),
-                Frame::AllowedNodes(allowed) => loader.catalog.allowed_nodes = allowed,
-                Frame::Processes(processes) => loader.catalog.processes = processes,
-                Frame::Sizes(sizes) => loader.catalog.sizes = sizes,
+                Frame::AllowedNodes(allowed) => {
+                    restore_clusters(&mut loader.catalog, allowed, |of, nodes| {
+                        of.allowed_nodes = nodes
+                    })?;
+                }
+                Frame::Processes(processes) => {
+                    restore_clusters(&mut loader.catalog, processes, |of, count| {
+                        of.processes = count
+                    })?;
+                }
+                Frame::Sizes(sizes) => {
+                    restore_clusters(&mut loader.catalog, sizes, |of, size| of.size = Some(size))?;
+                }
                 Frame::Locations(locations) => loader.members.restore_locations(locations),
                 Frame::Pool(pool) => loader.members.restore_pool(pool),
                 Frame::ProcessNodes(nodes) => loader.members.restore_processes(nodes),
@@ -96,8 +107,18 @@ impl State {
                 Frame::Security(relation, security) => {
                     loader.catalog.set_security(relation, &security)
                 }
-                Frame::Retentions(some) => loader.catalog.retentions.extend(some),
-                Frame::NarrowIndexes(narrow) => loader.catalog.narrow_indexes = narrow,
+                Frame::Retentions(some) => {
+                    for (item, retention) in some {
+                        loader
+                            .catalog
+                            .properties
+                            .change(item, |of| of.retention = Some(retention));
+                    }
+                }
+                Frame::NarrowIndexes(narrow) => loader.catalog.properties.mark_narrow(narrow),
+                Frame::Properties(item, stored) => {
+                    loader.catalog.properties.change(item, |of| *of = stored)
+                }
                 Frame::Temporary(temporary) => loader.catalog.temporary = temporary,
                 Frame::Access(access) => loader.catalog.access = access,
                 Frame::Settings(settings) => loader.catalog.settings = settings,
@@ -229,7 +250,7 @@ struct LoadingStaged {
 
 impl Loader {
     fn new(mut header: Header) -> Loader {
-        let catalog = std::mem::take(&mut header.catalog);
+        let catalog = std::mem::take(&mut header.catalog).into_catalog();
         let mut ended = Ended::default();
         header
             .ended
