@@ -74,7 +74,7 @@ pub(super) async fn alter(
         if let Some(query) = column
             .query
             .as_ref()
-            .filter(|_| attempt.txn.replaying().is_none())
+            .filter(|_| attempt.txn.catalog_changes().replaying().is_none())
         {
             column.value = value_of_part(attempt, query, point).await?;
         }
@@ -92,7 +92,7 @@ pub(super) async fn alter(
         check_keeps_history(attempt.txn, &ops, point, change)?;
     }
     let has_new_dataflow = |item: &Item| has_other_dataflow(catalog, item);
-    if attempt.txn.replaying().is_some() {
+    if attempt.txn.catalog_changes().replaying().is_some() {
         // The rows were checked or written before, and S compares the table.
         return Ok(add_ops(attempt, ops, point, has_new_dataflow)?);
     }
@@ -144,7 +144,7 @@ pub(super) async fn alter(
         let point = concurrent::check_in_passes(attempt, &ops, &checks, point).await?;
         add_ops(attempt, ops, &point, has_new_dataflow)?;
     } else {
-        if attempt.txn.is_single() {
+        if attempt.txn.status().is_single() {
             show_ops(attempt.context, attempt.txn, &ops, point)?;
         }
         add_ops(attempt, ops, point, has_new_dataflow)?;
@@ -198,7 +198,7 @@ pub(super) fn locking(attempt: &Attempt<'_>, plan: &AlterPlan, point: &ReadPoint
     };
     let is_possible = match plan.locking {
         AlterLocking::First(_) => return plan.locking,
-        AlterLocking::ForLastPass => attempt.txn.is_single(),
+        AlterLocking::ForLastPass => attempt.txn.status().is_single(),
         AlterLocking::BesideWriters => are_enforced(),
     };
     if is_possible && has_table_locks(attempt.adapter) {
@@ -216,7 +216,7 @@ async fn check_rows(
     point: &ReadPoint,
 ) -> Result<()> {
     block_in_place(|| checks::check_rows(attempt, checks, point))?;
-    let own = attempt.txn.view(point).0;
+    let own = attempt.txn.snapshot().view(point).0;
     let table = own
         .catalog()
         .item(checks.table)
@@ -283,7 +283,7 @@ fn numbers_used(
     if used.is_empty() {
         return vec![];
     }
-    let (state, _) = txn.view(point);
+    let (state, _) = txn.snapshot().view(point);
     let shard = catalog.item(plan.id).and_then(|item| item.shard());
     let rows = shard
         .and_then(|shard| state.shard(shard))
@@ -309,7 +309,7 @@ fn added_values(
     plan: &AlterPlan,
     catalog: &Arc<Catalog>,
 ) -> Result<Row> {
-    if let Some(before) = txn.replaying() {
+    if let Some(before) = txn.catalog_changes().replaying() {
         // The transaction may have changed rows with these values.
         let added = |op: &CatalogOp| match op {
             CatalogOp::ChangeTable { added, .. } => Some(added.clone()),
@@ -368,7 +368,7 @@ fn alter_ops(
         };
         // The table's keys have changed, so earlier reads by key count as a read of the whole
         // table.
-        if old.keys != new.keys && attempt.txn.is_block() {
+        if old.keys != new.keys && attempt.txn.status().is_block() {
             attempt.txn.read(Read::Table(new.shard));
         }
         let item = Arc::new(item.clone());

@@ -37,7 +37,7 @@ pub(crate) async fn create_table_as(
     let mut rows = None;
     if create.with_data {
         // The commit must check what the query reads.
-        attempt.txn.begin_writing();
+        attempt.txn.current_mut().begin_writing();
         let select = Plan::Query(QueryPlan::Select(create.clone().into_select()));
         let Compiled::Select(select) = compile_part(attempt, select, point)? else {
             return Err(SqlError::internal("a query was not compiled").into());

@@ -123,8 +123,8 @@ pub(super) struct StatementStart {
 impl StatementStart {
     pub fn of(attempt: &Attempt<'_>, point: &ReadPoint) -> StatementStart {
         StatementStart {
-            catalog: Arc::clone(attempt.txn.view(point).0.catalog()),
-            ops: attempt.txn.catalog_ops().len(),
+            catalog: Arc::clone(attempt.txn.snapshot().view(point).0.catalog()),
+            ops: attempt.txn.catalog_changes().ops().len(),
         }
     }
 }
@@ -138,7 +138,12 @@ pub(super) fn keep_callers(
     point: &ReadPoint,
 ) -> Result<()> {
     let (before, first) = (&*start.catalog, start.ops);
-    let ops = attempt.txn.catalog_ops().get(first..).unwrap_or_default();
+    let ops = attempt
+        .txn
+        .catalog_changes()
+        .ops()
+        .get(first..)
+        .unwrap_or_default();
     let keeps_names = matches!(plan, DdlPlan::Comment { .. } | DdlPlan::Role(_));
     if before.functions.is_empty() && !before.properties.has_security()
         || keeps_names
@@ -178,7 +183,8 @@ pub(super) fn replan_index_expressions(
 ) -> Result<()> {
     let ops = attempt
         .txn
-        .catalog_ops()
+        .catalog_changes()
+        .ops()
         .get(start.ops..)
         .unwrap_or_default();
     let redefines = |op: &CatalogOp| match op {

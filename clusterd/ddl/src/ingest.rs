@@ -38,7 +38,7 @@ pub(crate) async fn validate_connection(
     connection: GlobalId,
     point: &ReadPoint,
 ) -> Result<Output> {
-    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     let connection = catalog.externals.get(connection);
     let connection = connection.ok_or_else(SqlError::conflict)?;
     try_connection(attempt, point, connection).await?;
@@ -52,7 +52,9 @@ pub(crate) async fn try_connection(
     connection: &External,
 ) -> Result<()> {
     let options = Options::of(
-        attempt.adapter.upstream_context(attempt.txn.view(point).0),
+        attempt
+            .adapter
+            .upstream_context(attempt.txn.snapshot().view(point).0),
         connection,
     )?;
     await_upstream(
@@ -121,7 +123,9 @@ pub(crate) async fn create_sink(
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
     let (outside, sink) = (
-        attempt.adapter.upstream_context(attempt.txn.view(point).0),
+        attempt
+            .adapter
+            .upstream_context(attempt.txn.snapshot().view(point).0),
         item.sink().ok_or_else(SqlError::conflict)?,
     );
     let exists = outside.state.catalog().item(item.id).is_some();
@@ -158,7 +162,7 @@ pub(crate) async fn create_sink(
         if !commit_alone(attempt, vec![]).await? {
             return Err(Failure::CatalogMoved);
         }
-        attempt.txn.history_mut().give_up();
+        attempt.txn.catalog_changes_mut().history_mut().give_up();
         wait_for_sinks(attempt.adapter, attempt.last_commit()).await;
     }
     Ok(Output::Complete(tag.to_owned()))
@@ -166,10 +170,10 @@ pub(crate) async fn create_sink(
 
 /// Prepares the transaction for operations that depend on the answers of another system.
 fn begin_upstream_ops(attempt: &mut Attempt<'_>) {
-    attempt.txn.begin_writing();
+    attempt.txn.current_mut().begin_writing();
     attempt.txn.read(Read::Catalog);
     // Planning it again would not show whether it makes the same tables.
-    attempt.txn.history_mut().give_up();
+    attempt.txn.catalog_changes_mut().history_mut().give_up();
 }
 
 /// Waits for another system, until the statement is cancelled.

@@ -94,8 +94,8 @@ pub fn run_ddl<'a>(
     Box::pin(async move {
         table_locks::lock_before(attempt, plan, point).await?;
         let (before, first) = (
-            Arc::clone(attempt.txn.view(point).0),
-            attempt.txn.catalog_ops().len(),
+            Arc::clone(attempt.txn.snapshot().view(point).0),
+            attempt.txn.catalog_changes().ops().len(),
         );
         let output = run_locked(attempt, plan, params, point).await?;
         table_locks::lock_changed(attempt, &before, first, point).await?;
@@ -121,7 +121,7 @@ async fn run_locked(
             for_us,
             ttl,
         } => {
-            let first = attempt.txn.catalog_ops().len();
+            let first = attempt.txn.catalog_changes().ops().len();
             let output = run_ddl(attempt, create, params, point).await?;
             retain_created(attempt, first, *for_us, ttl.as_ref(), point)?;
             Ok(output)
@@ -173,7 +173,7 @@ async fn add_changes(
     plan: &DdlPlan,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
-    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     let tag = match plan {
         DdlPlan::Truncate {
             tables,
@@ -201,8 +201,8 @@ async fn add_changes(
     if is_dropped_at_once(attempt.txn, plan) {
         return Ok(Output::Complete(tag.to_owned()));
     }
-    if attempt.txn.is_single() && attempt.txn.replaying().is_none() {
-        attempt.txn.begin_writing();
+    if attempt.txn.status().is_single() && attempt.txn.catalog_changes().replaying().is_none() {
+        attempt.txn.current_mut().begin_writing();
         attempt.txn.read(Read::Catalog);
         check_queues(attempt.adapter, attempt.txn)?;
     }
@@ -216,7 +216,7 @@ async fn add_changes(
         return Ok(role::create_access_token(attempt, token, desc, point)?);
     }
     if let DdlPlan::CreateIndex(create) = plan
-        && attempt.txn.replaying().is_none()
+        && attempt.txn.catalog_changes().replaying().is_none()
     {
         Box::pin(unique::check_rows(attempt, create, point, &catalog)).await?;
     }
@@ -270,7 +270,7 @@ async fn add_changes(
 
 /// Commits operations in the middle of a statement. Returns false if the catalog has changed.
 async fn commit_alone(attempt: &mut Attempt<'_>, ops: Vec<CatalogOp>) -> Result<bool, Failure> {
-    attempt.txn.add_catalog_ops(ops);
+    attempt.txn.catalog_changes_mut().add_ops(ops);
     match send_transaction(attempt).await {
         Ok(()) => Ok(true),
         Err(Failure::Conflict(_) | Failure::CatalogMoved) => Ok(false),
@@ -286,7 +286,7 @@ pub(crate) fn is_dropped_at_once(txn: &Transaction, plan: &DdlPlan) -> bool {
         DdlPlan::CreateTableLike { table, .. } => table,
         _ => return false,
     };
-    txn.is_single() && create.temporary.on_commit == Some(OnCommit::Drop)
+    txn.status().is_single() && create.temporary.on_commit == Some(OnCommit::Drop)
 }
 
 /// The operations that create an item, its accompanying objects, and the prerequisites of a
@@ -409,7 +409,7 @@ fn catalog_ops(
             attempt.messages.planner_notices(&drop.notices);
             // As in PostgreSQL.
             if drop.kind == ObjectKind::Database {
-                attempt.txn.check_alone("DROP DATABASE")?;
+                attempt.txn.status().check_alone("DROP DATABASE")?;
             }
             if drop.force {
                 let databases = drop.databases.iter();
@@ -602,7 +602,7 @@ impl<'a> PlanOptions<'a> {
             hidden: BTreeSet::new(),
             again: false,
             cancel: Some(attempt.cancel),
-            state: Some(Arc::clone(attempt.txn.view(&point).0)),
+            state: Some(Arc::clone(attempt.txn.snapshot().view(&point).0)),
         }
     }
 

@@ -114,5 +114,5 @@ fn plan_with_indexes(
 
 pub(super) fn policy<'a>(attempt: &Attempt<'a>) -> ArrangementPolicy<'a> {
     let point = known_point(attempt.adapter, attempt.txn);
-    ArrangementPolicy::new(attempt.adapter, attempt.txn.view(&point).0)
+    ArrangementPolicy::new(attempt.adapter, attempt.txn.snapshot().view(&point).0)
 }

@@ -49,14 +49,14 @@ pub(crate) async fn replace(
     let (mut builds, mut is_built) = (0, false);
     for _ in 0..STEPS_MAX {
         // A constant such as 'now' must give the same plan each time.
-        attempt.txn.set_started(now);
+        attempt.txn.status_mut().set_started(now);
         let change = plan_change(attempt, plan, &point)?;
         let catalog = point.state.catalog();
         let pending = catalog.replacements.pending.get(&owner.session);
         let pending =
             pending.filter(|of| of.statement == owner.statement && change.is_built_by(of));
         if let Some(table) = inputs::being_copied(attempt, &change, &point)? {
-            attempt.reset_transaction(attempt.txn.block());
+            attempt.reset_transaction(attempt.txn.status().block());
             is_built = false;
             tokio::select! {
                 biased;
@@ -69,7 +69,7 @@ pub(crate) async fn replace(
             }
         } else if let Some(pending) = pending {
             // Ends the lease of the read point.
-            attempt.reset_transaction(attempt.txn.block());
+            attempt.reset_transaction(attempt.txn.status().block());
             let built = build::wait(
                 attempt.adapter,
                 owner.session,
@@ -94,7 +94,7 @@ pub(crate) async fn replace(
         } else {
             break;
         }
-        attempt.reset_transaction(attempt.txn.block());
+        attempt.reset_transaction(attempt.txn.status().block());
         point = statement_read_point(attempt).await?;
     }
     let detail = "Other transactions kept changing the catalog while the view was being built.";
@@ -144,7 +144,7 @@ async fn switch(
     attempt.messages.planner_notices(&change.notices);
     warn_of_lost_history(attempt.txn, attempt.messages, &ops, point);
     // A later COMMIT of the pipeline cannot plan this statement again.
-    attempt.txn.history_mut().give_up();
+    attempt.txn.catalog_changes_mut().history_mut().give_up();
     build::wait_for_sinks(attempt.adapter, attempt.last_commit()).await;
     Ok(true)
 }

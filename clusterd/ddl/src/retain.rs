@@ -28,11 +28,16 @@ pub(crate) fn retain_created(
         }
         _ => None,
     };
-    let created = attempt.txn.catalog_ops().get(first..).unwrap_or_default();
+    let created = attempt
+        .txn
+        .catalog_changes()
+        .ops()
+        .get(first..)
+        .unwrap_or_default();
     let mut ops = Vec::from_iter(created.iter().filter_map(retain));
     if let Some(ttl) = ttl {
         ops.push(expire_created(
-            attempt.txn.view(point).0.catalog(),
+            attempt.txn.snapshot().view(point).0.catalog(),
             created,
             ttl,
         )?);
@@ -41,7 +46,7 @@ pub(crate) fn retain_created(
         }
     }
     // COMMIT could plan only the CREATE again.
-    attempt.txn.history_mut().give_up();
+    attempt.txn.catalog_changes_mut().history_mut().give_up();
     add_ops(attempt, ops, point, |_| false)
 }
 

@@ -108,7 +108,7 @@ pub(super) fn create_access_token(
     const STATEMENT: &str = "CREATE ACCESS TOKEN";
     check_level(point.state.catalog(), Feature::AccessControl, STATEMENT)?;
     // COMMIT may run the statements of a block again, which would draw another one.
-    attempt.txn.check_alone(STATEMENT)?;
+    attempt.txn.status().check_alone(STATEMENT)?;
     let (text, hash) = login::token::generate(&*attempt.adapter.host.rng);
     let token = Some(token);
     add_ops(
@@ -172,7 +172,7 @@ fn role_details(
     }
     // In a block it is open whether the change is ever committed.
     let own = catalog.role_by_name(&attempt.context.user);
-    let own = own.filter(|_| attempt.txn.is_single());
+    let own = own.filter(|_| attempt.txn.status().is_single());
     let is_own = own.is_some_and(|own| own.id == change.role.id);
     let is_first = change.password.is_some() && change.role.id == DEFAULT_ROLE;
     if is_own && details.password != catalog.access.of(change.role.id).password {

@@ -32,7 +32,7 @@ pub(super) async fn lock_before(
     plan: &DdlPlan,
     point: &ReadPoint,
 ) -> Result<(), Failure> {
-    let state = Arc::clone(attempt.txn.view(point).0);
+    let state = Arc::clone(attempt.txn.snapshot().view(point).0);
     let restarts = |sequence: GlobalId| (sequence, LockMode::ShareRowExclusive);
     let of_alter = |plan: &AlterPlan| match alter::locking(attempt, plan, point) {
         AlterLocking::First(mode) => altered_relations(&state, plan, mode),
@@ -153,7 +153,12 @@ pub(super) async fn lock_changed(
     first: usize,
     point: &ReadPoint,
 ) -> Result<()> {
-    let ops = attempt.txn.catalog_ops().get(first..).unwrap_or_default();
+    let ops = attempt
+        .txn
+        .catalog_changes()
+        .ops()
+        .get(first..)
+        .unwrap_or_default();
     // DROP DATABASE refuses or ends the sessions that use the tables.
     if !has_table_locks(attempt.adapter)
         || ops
@@ -202,7 +207,7 @@ pub(super) async fn lock_table(
     nowait: bool,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
-    if attempt.txn.is_single() {
+    if attempt.txn.status().is_single() {
         let message = "LOCK TABLE can only be used in transaction blocks";
         return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message).into());
     }
@@ -222,7 +227,7 @@ pub(super) async fn lock_table(
         }
         locked => locked?,
     }
-    if mode.excludes_writers() && attempt.txn.is_read_committed() {
+    if mode.excludes_writers() && attempt.txn.status().is_read_committed() {
         // This level checks no reads. If the lock is lost, the commit must find the writes that it
         // should have excluded.
         attempt

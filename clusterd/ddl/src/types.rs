@@ -67,7 +67,7 @@ fn alter_type(
     check_keeps_history(attempt.txn, &ops, point, change)?;
     let mut changed = vec![];
     // Rows that were checked or changed before a replay stay as they are.
-    if attempt.txn.replaying().is_none() {
+    if attempt.txn.catalog_changes().replaying().is_none() {
         if let Some(scan) = &alter.scan {
             scan_domain(attempt, scan, point, catalog)?;
         }
@@ -147,7 +147,7 @@ fn relabeled(
     point: &ReadPoint,
     catalog: &Catalog,
 ) -> Result<Vec<Relabeled>> {
-    let (state, ts) = txn.view(point);
+    let (state, ts) = txn.snapshot().view(point);
     let (mut found, mut bytes) = (vec![], 0);
     for item in catalog.items.values().filter(|item| item.has_type(ty.oid)) {
         let ItemKind::Table(table) = &item.kind else {
@@ -202,7 +202,7 @@ fn scan_domain(
     });
     attempt.txn.read_catalog_if(looked_up);
     let ctx = attempt.context.eval_context(catalog);
-    let (state, ts) = attempt.txn.view(point);
+    let (state, ts) = attempt.txn.snapshot().view(point);
     let state = Arc::clone(state);
     for (table, column) in &scan.columns {
         let item = catalog.item(*table).ok_or_else(SqlError::conflict)?;

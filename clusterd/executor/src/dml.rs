@@ -64,8 +64,8 @@ pub async fn dml(
     });
     let params = with_now.as_ref().unwrap_or(params);
     let name = dml.kind.name();
-    attempt.txn.begin_writing();
-    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
+    attempt.txn.current_mut().begin_writing();
+    let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     let item = catalog.item(dml.table).ok_or(Failure::CatalogMoved)?;
     let Some(table) = item.as_table() else {
         return Err(SqlError::new(
@@ -163,7 +163,7 @@ async fn changes_of<'a>(
     point: &ReadPoint,
     touched: Option<SpillingCounts>,
 ) -> Result<DmlChanges<'a>, Failure> {
-    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     let shard = item.shard().ok_or(Failure::CatalogMoved)?;
     let arity = item.columns().map_or(0, <[_]>::len);
     let rows = if dml.order_by.is_empty() {
@@ -179,7 +179,7 @@ async fn changes_of<'a>(
         .await?;
     }
     // If several parts of a statement change the same row, the first one wins.
-    if let Some(pending) = attempt.txn.pending()
+    if let Some(pending) = attempt.txn.current().pending()
         && matches!(dml.kind, DmlKind::Update | DmlKind::Delete)
     {
         let old = |row: &Row| row.iter().take_packed(arity).to_row();
@@ -197,7 +197,7 @@ async fn changes_of<'a>(
     };
     let added = match &dml.conflict {
         None if dml.kind == DmlKind::Merge => {
-            let state = Arc::clone(attempt.txn.view(point).0);
+            let state = Arc::clone(attempt.txn.snapshot().view(point).0);
             let shard = state.shard(shard).ok_or(Failure::CatalogMoved)?;
             merge_rows(attempt, dml, rows, shard, arity, point, &mut changed).map_err(Failure::from)
         }

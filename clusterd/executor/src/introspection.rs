@@ -310,7 +310,7 @@ fn frontier_rows(adapter: &Adapter, catalog: &Catalog, view: &TableView, table: 
 
 /// Like `Context::names_for`, for rows that belong to no read point: those of subscriptions.
 pub fn latest_names(attempt: &Attempt<'_>, desc: &RelationDesc) -> Option<Arc<dyn CatalogFns>> {
-    match attempt.txn.scratch() {
+    match attempt.txn.snapshot().scratch() {
         Some(scratch) => attempt.context.names_for(desc, scratch.catalog()),
         None => attempt
             .context

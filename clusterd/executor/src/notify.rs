@@ -69,7 +69,7 @@ pub async fn listen(attempt: &mut Attempt<'_>, change: Listening) -> Result<Outp
         Listening::NoMore(_) => "UNLISTEN",
     };
     attempt.txn.add_listening(change);
-    if attempt.txn.is_single() {
+    if attempt.txn.status().is_single() {
         let changes = attempt.txn.take_listening();
         let begun = begin_to_listen(attempt, &changes).await?;
         settle_listening(attempt, &changes, begun, true);

@@ -73,7 +73,7 @@ impl Preparer<'_> {
         source: Source,
         sources: Sources,
     ) -> Result<(Prepared, bool)> {
-        let (state, _) = self.attempt.txn.view(point);
+        let (state, _) = self.attempt.txn.snapshot().view(point);
         let catalog = state.catalog();
         self.attempt.context.check_temporary_schema(state)?;
         if needs_read_point(&source.statement) {
@@ -130,7 +130,8 @@ impl Preparer<'_> {
                 promised: false,
                 complete_from: u64::MAX.into(),
                 // Plans over a transaction's own DDL are reused only in their scope.
-                catalog_version: if self.attempt.txn.catalog_ops().is_empty() && !volatile {
+                catalog_version: if self.attempt.txn.catalog_changes().ops().is_empty() && !volatile
+                {
                     catalog.version
                 } else {
                     u64::MAX
@@ -152,7 +153,7 @@ impl Preparer<'_> {
     /// Compiles a part of a planned statement for this transaction, including its own writes. Also
     /// returns whether the result depends on the catalog version.
     pub fn compile(self, plan: Plan, point: &ReadPoint) -> Result<(Compiled, bool)> {
-        let catalog = self.attempt.txn.view(point).0.catalog();
+        let catalog = self.attempt.txn.snapshot().view(point).0.catalog();
         let compile = |values: &StatementValues<'_>| -> Result<Compiled> {
             let (compiled, _) = compile(plan.clone(), values, self.options(Sources::Any))?;
             if !self.misses_own_writes(&compiled, point) {
@@ -174,7 +175,7 @@ impl Preparer<'_> {
         point: &ReadPoint,
     ) -> Result<Compiled> {
         let (catalog, options) = (
-            self.attempt.txn.view(point).0.catalog(),
+            self.attempt.txn.snapshot().view(point).0.catalog(),
             self.options(Sources::Any),
         );
         let compile = |values: &StatementValues<'_>| -> Result<Compiled> {
@@ -232,8 +233,9 @@ impl Preparer<'_> {
     /// Whether planning the statement again would give the same plan.
     fn is_current(self, prepared: &Prepared, point: &ReadPoint) -> bool {
         let txn = &self.attempt.txn;
-        let in_scope = |scope: &PlanScope| scope.is_current(txn, txn.view(point).0.catalog());
-        let has_version = txn.catalog_ops().is_empty()
+        let in_scope =
+            |scope: &PlanScope| scope.is_current(txn, txn.snapshot().view(point).0.catalog());
+        let has_version = txn.catalog_changes().ops().is_empty()
             && prepared.catalog_version == point.state.catalog().version;
         (has_version || prepared.scope.as_ref().is_some_and(in_scope))
             && prepared.context == self.attempt.context.hash
@@ -352,7 +354,7 @@ pub async fn prepare_statement(
     let mut planned = preparer(attempt).plan(&point, source.clone(), Sources::Any);
     // The local catalog may be outdated. If planning has failed or depends on the catalog, plan
     // again at a read point. An example is EXECUTE with a value that names an object.
-    let behind = !needs_read_point(&source.statement) && !attempt.txn.has_failed();
+    let behind = !needs_read_point(&source.statement) && !attempt.txn.status().has_failed();
     if behind && planned.as_ref().map_or(true, |(p, _)| p.reads_catalog) {
         let point = barrier_point(attempt).await?;
         planned = preparer(attempt).plan(&point, source.clone(), Sources::Any);
@@ -432,7 +434,7 @@ fn replan(attempt: &Attempt<'_>, prepared: &Prepared, point: &ReadPoint) -> Resu
 pub fn compile_part(attempt: &mut Attempt<'_>, plan: Plan, point: &ReadPoint) -> Result<Compiled> {
     let (compiled, looked_up) = preparer(attempt).compile(plan, point)?;
     attempt.txn.read_catalog_if(looked_up);
-    let catalog = attempt.txn.view(point).0.catalog();
+    let catalog = attempt.txn.snapshot().view(point).0.catalog();
     (attempt.context).with_view(catalog, |view| check_cluster(&compiled, view))?;
     preparer(attempt).check_transaction(&compiled, &[], point, AuthorizationPhase::Run)?;
     Ok(compiled)

@@ -210,7 +210,7 @@ fn one_by_one(txn: &Transaction, select: &CompiledSelect, point: &ReadPoint) -> 
     let finishing = &exec.finishing;
     let in_any_order =
         finishing.order_by.is_empty() && finishing.limit.is_none() && finishing.offset == 0;
-    let (state, _) = txn.view(point);
+    let (state, _) = txn.snapshot().view(point);
     let is_large = state
         .shard(shard)
         .is_some_and(|shard| shard.rows() > STREAMED_ROWS_MIN);
@@ -244,7 +244,7 @@ fn scan_rows(
         return Err(SqlError::internal("the query does not read one table").into());
     };
     let mfp = Mfp::clone(&mfp).project(exec.finishing.project.iter().copied());
-    let (state, ts) = attempt.txn.view(point);
+    let (state, ts) = attempt.txn.snapshot().view(point);
     let scan = TableScan::new(state, *shard, ts, mfp, attempt.context.eval.clone());
     Ok(ScannedRows::new(scan?, attempt.cancel.clone()))
 }
@@ -404,7 +404,11 @@ async fn budgeted_answer(
         return Ok(rows);
     };
     let rows = rows.in_memory()?;
-    attempt.txn.history_mut().note_calls(select, &rows);
+    attempt
+        .txn
+        .catalog_changes_mut()
+        .history_mut()
+        .note_calls(select, &rows);
     let rows = answered_numbers(attempt, calls, rows, params, point);
     Box::pin(rows).await.map(Answer::Memory)
 }
@@ -597,7 +601,7 @@ async fn run_effect(
                 ts,
             };
             attempt.adapter.exported.lock().insert(id, point);
-            attempt.txn.note_exported(id);
+            attempt.txn.snapshot_mut().note_exported(id);
             Ok(())
         }
         // They need the rows.
@@ -799,8 +803,8 @@ fn check_definitions(
 /// overtook them, they would conflict again.
 pub fn check_queues(adapter: &Adapter, txn: &Transaction) -> Result<(), Failure> {
     let fair = &adapter.fair;
-    let is_new = txn.is_single() && txn.queued() == Queued::No;
-    if !fair.is_busy() || !txn.is_writing() || !is_new {
+    let is_new = txn.status().is_single() && txn.current().queued() == Queued::No;
+    if !fair.is_busy() || !txn.current().is_writing() || !is_new {
         return Ok(());
     }
     let mut reads = txn.reads().all_contended().into_iter();
@@ -812,7 +816,7 @@ pub fn check_queues(adapter: &Adapter, txn: &Transaction) -> Result<(), Failure>
 
 /// The tables as this transaction sees them.
 fn own_view(txn: &Transaction, point: &ReadPoint) -> TableView {
-    let (state, ts) = txn.view(point);
+    let (state, ts) = txn.snapshot().view(point);
     TableView {
         state: Arc::clone(state),
         ts,
@@ -831,7 +835,7 @@ pub fn chosen_view(
     ts: Timestamp,
     point: &ReadPoint,
 ) -> Result<TableView, Failure> {
-    let (planned, _) = txn.view(point);
+    let (planned, _) = txn.snapshot().view(point);
     let state = adapter.env.storage().view();
     for shard in shards {
         let (Some(planned), Some(now)) = (planned.shard(*shard), state.shard(*shard)) else {

@@ -59,14 +59,14 @@ pub async fn wait_for_sources(
         error = attempt.cancel.ended_early() => return Err(error),
         waited = try_join_all(waits) => waited?,
     };
-    if attempt.txn.is_block() {
+    if attempt.txn.status().is_block() {
         advance(attempt).await.map_err(|_| {
             SqlError::conflict().with_detail("The transaction has waited for a source, and rows that it had read before have changed.")
         })?;
     } else {
-        attempt.txn.release_read_point();
+        attempt.txn.snapshot_mut().release_read_point();
     }
-    attempt.txn.note_recent(sources.into_keys());
+    attempt.txn.snapshot_mut().note_recent(sources.into_keys());
     Ok(true)
 }
 

@@ -90,8 +90,8 @@ pub(crate) async fn answered_numbers(
 /// Lets this node apply everything that was committed before the statement began.
 pub(super) async fn catch_up(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
     // Outside of a block, the statement has just requested its read point.
-    let point = attempt.txn.read_point();
-    let is_new = attempt.txn.is_single() && point.is_some_and(ReadPoint::is_confirmed);
+    let point = attempt.txn.snapshot().read_point();
+    let is_new = attempt.txn.status().is_single() && point.is_some_and(ReadPoint::is_confirmed);
     if !is_new && !is_only_node(attempt.adapter) {
         attempt.adapter.read_points.join().await?;
     }
@@ -209,7 +209,7 @@ fn prepare_calls<'a>(
         }
     }
     by_row.retain(|_, columns| *columns == 1);
-    let catalog = Arc::clone(txn.view(point).0.catalog());
+    let catalog = Arc::clone(txn.snapshot().view(point).0.catalog());
     let answers = Arc::new(SequenceAnswers::default());
     // Most defaults are nothing but `nextval`.
     let (of, ctx) = match calls.exprs().next() {
@@ -239,7 +239,7 @@ fn prepare_calls<'a>(
 
 /// For expressions that call such functions without being columns of an answer.
 pub(super) fn calls_at(context: &Context, txn: &Transaction, point: &ReadPoint) -> Calls<'static> {
-    let catalog = Arc::clone(txn.view(point).0.catalog());
+    let catalog = Arc::clone(txn.snapshot().view(point).0.catalog());
     let answers = Arc::new(SequenceAnswers::default());
     let ctx = EvalCtx {
         sequences: Some(Arc::clone(&answers)),
@@ -392,7 +392,7 @@ async fn next_number(
     catalog: &Catalog,
 ) -> Result<i64, Failure> {
     if attempt.txn.sequences().position(id).is_some() {
-        attempt.txn.check_writable("nextval()")?;
+        attempt.txn.status().check_writable("nextval()")?;
         let (item, sequence) = find_sequence(catalog, id)?;
         let next = attempt.txn.sequences_mut().next(id, sequence);
         let number = next.ok_or_else(|| sequence_exhausted(item, sequence))?;
@@ -414,7 +414,7 @@ async fn take_numbers(
     wanted: usize,
     catalog: &Catalog,
 ) -> Result<(), Failure> {
-    attempt.txn.check_writable("nextval()")?;
+    attempt.txn.status().check_writable("nextval()")?;
     let (item, sequence) = find_sequence(catalog, id)?;
     check_decided(attempt.txn, id)?;
     let Some(reply) = attempt.adapter.sequences.take(id, wanted as u64) else {
@@ -477,7 +477,7 @@ async fn set_sequence(
     to: SequencePosition,
     catalog: &Catalog,
 ) -> Result<(), Failure> {
-    attempt.txn.check_writable("setval()")?;
+    attempt.txn.status().check_writable("setval()")?;
     let (item, sequence) = find_sequence(catalog, id)?;
     let Sequence { min, max, .. } = *sequence;
     if !(min..=max).contains(&to.last_value) {
@@ -503,7 +503,7 @@ async fn set_sequence(
 
 /// A sequence that this transaction has created is forgotten if it is rolled back.
 fn note_uncommitted(attempt: &mut Attempt<'_>, id: GlobalId) {
-    let before = attempt.txn.read_point();
+    let before = attempt.txn.snapshot().read_point();
     if before.is_some_and(|point| point.state.catalog().item(id).is_none()) {
         attempt.numbers_mut().mark_uncommitted(id);
     }

@@ -600,7 +600,7 @@ impl Connection {
         for statement in statements {
             if several {
                 begin_pipeline(&mut self.session.attempt());
-                self.session.txn_mut().mark_as_script();
+                self.session.txn_mut().status_mut().mark_as_script();
             }
             let gone = client_closed(&mut self.reader, &mut self.input);
             let cancel = Arc::clone(self.session.cancel());
@@ -804,7 +804,7 @@ impl Connection {
             .filter(|n| *n > 0)
             .unwrap_or(usize::MAX);
         // Within a transaction block it does not matter whether a Sync follows.
-        if self.session.txn().is_single() && !self.sync_follows(&name).await? {
+        if self.session.txn().status().is_single() && !self.sync_follows(&name).await? {
             begin_pipeline(&mut self.session.attempt());
         }
         let mut portal = match take_portal(self.session.portals_mut(), &name) {
@@ -853,7 +853,7 @@ impl Connection {
     ) -> std::result::Result<Result<()>, CloseReason> {
         // This also applies to the remaining rows of a suspended portal.
         let statement = &portal.prepared.source.statement;
-        if let Err(error) = self.session.txn().accepts(statement) {
+        if let Err(error) = self.session.txn().status().accepts(statement) {
             return Ok(Err(error));
         }
         if portal.done {

@@ -68,7 +68,7 @@ async fn run_nested(
     prepared: Arc<Prepared>,
     params: &Params,
 ) -> Result<Output> {
-    session.txn().accepts(&prepared.source.statement)?;
+    session.txn().status().accepts(&prepared.source.statement)?;
     settle_locks(&mut session.attempt()).await?;
     if let Statement::Do(block) = &*prepared.source.statement {
         let done = do_block::run_do(session, block).await;
@@ -120,11 +120,11 @@ pub(crate) async fn attempt(
     params: &Params,
     blind: bool,
 ) -> Result<Output, Failure> {
-    session.txn_mut().count_statement();
-    if session.txn().is_single() {
+    session.txn_mut().status_mut().count_statement();
+    if session.txn().status().is_single() {
         // The default may have been changed since the last statement.
         let read_only = session.context().settings.read_only_by_default();
-        session.txn_mut().set_read_only(read_only);
+        session.txn_mut().status_mut().set_read_only(read_only);
     }
     if !needs_read_point(&prepared.source.statement) {
         return boxed_control(session, prepared, params).await;
@@ -139,10 +139,10 @@ pub(crate) async fn attempt(
         }
         done?
     };
-    if session.txn().is_single() && !session.txn().is_in_round() {
+    if session.txn().status().is_single() && !session.txn().current().is_in_round() {
         // COPY FROM and SUBSCRIBE continue after this. They end their transaction themselves.
         match output {
-            Output::Subscribe(_) => session.txn_mut().release_read_point(),
+            Output::Subscribe(_) => session.txn_mut().snapshot_mut().release_read_point(),
             Output::CopyIn(_) => {}
             _ => commit::commit(session).await?,
         }
@@ -174,7 +174,7 @@ async fn attempt_control(
     attempt.txn.read_catalog_if(current.reads_catalog);
     // The values depend on the catalog but are used in another statement, so that planning this
     // one again would not check them.
-    attempt.txn.history_mut().give_up();
+    attempt.txn.catalog_changes_mut().history_mut().give_up();
     let params = named_params(attempt.context, attempt.txn, params, &point)?;
     prepare::preparer(&attempt).check_transaction(
         &current.compiled,

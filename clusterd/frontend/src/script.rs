@@ -61,7 +61,7 @@ pub fn run_request_with<'a>(
 /// Plans and runs one statement of a simple query.
 pub fn run_simple(session: &mut Session, parsed: Parsed) -> BoxFuture<'_, Result<Output>> {
     Box::pin(async move {
-        session.txn().accepts(&parsed.statement)?;
+        session.txn().status().accepts(&parsed.statement)?;
         let guard = limits::statement_limits(&session.attempt());
         let source = Source::new(parsed.statement, parsed.clauses, &parsed.text, vec![]);
         let prepared = guard
@@ -123,7 +123,7 @@ async fn run_statements(session: &mut Session, text: &str) -> Result<Vec<Output>
     }
     if statements.len() > 1 {
         begin_pipeline(&mut session.attempt());
-        session.txn_mut().mark_as_script();
+        session.txn_mut().status_mut().mark_as_script();
     }
     let (mut outputs, mut memory) = (vec![], ResultMemory::default());
     for statement in statements {

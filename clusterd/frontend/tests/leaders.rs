@@ -864,11 +864,11 @@ async fn a_script_that_fails_leaves_no_implicit_transaction_open() {
     drop(created.expect("created"));
     let failed = run_script(&mut session, "insert into t values (1); select 1/0");
     assert!(failed.await.is_err());
-    assert!(session.txn().is_single());
+    assert!(session.txn().status().is_single());
     let left = run_script(&mut session, "select k from t").await;
     assert!(rows(left.expect("read")).is_empty());
     assert!(run_script(&mut session, "begin; select 1/0").await.is_err());
-    assert!(!session.txn().is_single(), "a block stays open");
+    assert!(!session.txn().status().is_single(), "a block stays open");
 }
 
 /// A view `m` of the numbers up to 20,000 in a new CLUSTER, with an index `i`.

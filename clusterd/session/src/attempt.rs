@@ -107,14 +107,16 @@ impl Attempt<'_> {
     pub fn claims(&self) -> &[Claim] {
         self.start
             .as_ref()
-            .map_or(self.txn.claims(), |start| self.txn.claims_since(start))
+            .map_or(self.txn.writes().claims(), |start| {
+                self.txn.claims_since(start)
+            })
     }
 
     /// Notes that the attempt's claims have their locks.
     pub fn settle_claims(&mut self) {
         match &self.start {
             Some(start) => self.txn.forget_claims_since(start),
-            None => drop(self.txn.take_claims()),
+            None => drop(self.txn.writes_mut().take_claims()),
         }
     }
 
@@ -129,19 +131,19 @@ impl Attempt<'_> {
     /// Replaces the transaction by an empty one.
     pub fn reset_transaction(&mut self, block: TransactionBlock) {
         self.start = None;
-        if self.txn.is_block() {
+        if self.txn.status().is_block() {
             self.adapter.leases.close(self.parts.key.number);
             self.parts.numbers.forget_uncommitted();
         }
         self.withdraw_snapshots();
         *self.txn = Transaction::new(block, self.context.settings.read_only_by_default());
         if block != TransactionBlock::Auto {
-            self.txn.set_started(self.adapter.now());
+            self.txn.status_mut().set_started(self.adapter.now());
         }
     }
 
     pub(crate) fn withdraw_snapshots(&mut self) {
-        for id in self.txn.take_exported() {
+        for id in self.txn.snapshot_mut().take_exported() {
             self.adapter.exported.lock().remove(&id);
         }
     }

@@ -25,7 +25,7 @@ pub(crate) type AuditAction = (&'static str, &'static str, String, String);
 
 /// Notes who changes the catalog, beside the changes of a transaction.
 pub fn audited(attempt: &Attempt<'_>, ops: &[CatalogOp]) -> Option<CatalogOp> {
-    let point = attempt.txn.read_point()?;
+    let point = attempt.txn.snapshot().read_point()?;
     let catalog = point.state.catalog();
     if !catalog.level.has(Feature::AuditEvents) || !ops.iter().any(CatalogOp::changes_catalog) {
         return None;
@@ -66,7 +66,7 @@ fn audit_event(attempt: &Attempt<'_>, (action, kind, object, details): AuditActi
 impl Adapter {
     /// Adds events to `mz_audit_events`, once all nodes know it.
     pub(crate) async fn note_events(&self, events: Vec<AuditEvent>) {
-        if events.is_empty() || !self.env.has_feature(Feature::AuditEvents) {
+        if events.is_empty() || !self.env().has_feature(Feature::AuditEvents) {
             return;
         }
         match self

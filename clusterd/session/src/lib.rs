@@ -311,8 +311,10 @@ impl Session {
     }
 
     pub fn status(&self) -> TransactionStatus {
-        match self.txn.block() {
-            TransactionBlock::Explicit if self.txn.has_failed() => TransactionStatus::Error,
+        match self.txn.status().block() {
+            TransactionBlock::Explicit if self.txn.status().has_failed() => {
+                TransactionStatus::Error
+            }
             TransactionBlock::Explicit => TransactionStatus::Transaction,
             TransactionBlock::Auto | TransactionBlock::Implicit => TransactionStatus::Idle,
         }
@@ -332,7 +334,7 @@ impl Session {
     }
 
     pub fn idle_limit(&self) -> Option<Duration> {
-        match self.txn.block() {
+        match self.txn.status().block() {
             TransactionBlock::Explicit => self.context.settings.idle_in_transaction_timeout(),
             TransactionBlock::Auto | TransactionBlock::Implicit => {
                 self.context.settings.idle_timeout()
@@ -342,7 +344,7 @@ impl Session {
 
     /// The error that ends a session at its idle timeout.
     pub fn idle_too_long(&self) -> SqlError {
-        match self.txn.block() {
+        match self.txn.status().block() {
             TransactionBlock::Explicit => SqlError::fatal(
                 SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,
                 "terminating connection due to idle-in-transaction timeout",

@@ -61,7 +61,7 @@ pub fn statement_limits(attempt: &Attempt<'_>) -> StatementLimits {
 /// the setting that they undo.
 pub fn statement_timeout(attempt: &Attempt<'_>) -> Option<Duration> {
     let timeout = attempt.context.settings.statement_timeout();
-    timeout.filter(|_| !attempt.txn.has_failed())
+    timeout.filter(|_| !attempt.txn.status().has_failed())
 }
 
 /// Starts the statement timeout, for a new statement or for the next part of its rows, and sets
@@ -82,5 +82,5 @@ pub fn mark_sending(session: &Session) -> RunningGuard {
 /// Whether the statement can still fail while its rows are sent. A write that has already been
 /// committed cannot.
 pub fn may_still_fail(txn: &Transaction, rows: &RowSet) -> bool {
-    txn.is_block() || !rows.is_of_write()
+    txn.status().is_block() || !rows.is_of_write()
 }

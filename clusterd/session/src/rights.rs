@@ -148,8 +148,8 @@ pub fn admission(
     mut reads: BTreeSet<GlobalId>,
     point: &ReadPoint,
 ) -> Result<Admission> {
-    let has_own_catalog = !txn.catalog_ops().is_empty();
-    let catalog = txn.view(point).0.catalog();
+    let has_own_catalog = !txn.catalog_changes().ops().is_empty();
+    let catalog = txn.snapshot().view(point).0.catalog();
     let guard = Authorizer::of(catalog, context.role())?;
     // Only a policy can have named a relation in a schema that the role may not use. The privileges
     // on it are checked with the policy.
@@ -168,12 +168,13 @@ pub fn admission(
 /// Checks privileges against the newest catalog. The snapshot of a transaction block has the old
 /// privileges, but a REVOKE takes effect as soon as this node has applied it.
 pub fn check_still_allowed(attempt: &Attempt<'_>, needs: &Needs, point: &ReadPoint) -> Result<()> {
-    if attempt.txn.is_single() || needs.is_empty() {
+    if attempt.txn.status().is_single() || needs.is_empty() {
         return Ok(());
     }
     let latest = attempt.adapter.env.storage().view();
-    let version =
-        |catalog: &Catalog| rights_version(catalog, !attempt.txn.catalog_ops().is_empty());
+    let version = |catalog: &Catalog| {
+        rights_version(catalog, !attempt.txn.catalog_changes().ops().is_empty())
+    };
     if version(point.state.catalog()) != version(latest.catalog()) {
         let (role, catalog) = (attempt.context.role(), latest.catalog());
         let now = Authorizer::of(catalog, role)?.authorize(needs)?;
@@ -197,7 +198,7 @@ pub fn without_hidden_values(attempt: &Attempt<'_>, mut error: SqlError) -> SqlE
     };
     let state = latest_state(attempt.adapter).state;
     // The error has the names that the transaction sees.
-    let catalog = match attempt.txn.scratch() {
+    let catalog = match attempt.txn.snapshot().scratch() {
         Some(scratch) => scratch.catalog(),
         None => state.catalog(),
     };
@@ -225,17 +226,17 @@ pub fn without_hidden_values(attempt: &Attempt<'_>, mut error: SqlError) -> SqlE
 /// The condition for a commit that the role has the rights with which it was planned. The first
 /// superuser cannot lose any.
 pub fn rights_check(context: &Context, txn: &Transaction) -> Option<Check> {
-    let point = txn.read_point()?;
+    let point = txn.snapshot().read_point()?;
     let catalog = point.state.catalog();
     let first = catalog.roles.get(&DEFAULT_ROLE);
     let is_first = first.is_some_and(|role| role.name == context.role());
     let is_known = catalog.level.has(Feature::AccessControl);
     // Under `read committed`, the rights at the start of each statement count.
-    (is_known && !is_first && !txn.depends_on_catalog() && !txn.is_read_committed()).then(|| {
-        Check::RightsUnchanged {
+    (is_known && !is_first && !txn.depends_on_catalog() && !txn.status().is_read_committed()).then(
+        || Check::RightsUnchanged {
             version: catalog.grants.changed_at(),
-        }
-    })
+        },
+    )
 }
 
 /// # Errors
@@ -259,8 +260,9 @@ pub fn check_sequence(
     guard.check_any(id, enough)?;
     // Sequence calls are not rolled back, so check the newest catalog as well as the snapshot.
     let latest = attempt.adapter.env.storage().view();
-    let is_known = attempt.txn.catalog_ops().is_empty() && latest.catalog().item(id).is_some();
-    if attempt.txn.is_block() && is_known {
+    let is_known =
+        attempt.txn.catalog_changes().ops().is_empty() && latest.catalog().item(id).is_some();
+    if attempt.txn.status().is_block() && is_known {
         let guard = Authorizer::of(latest.catalog(), attempt.context.role())?;
         guard.check_any(id, enough)?;
     }
@@ -301,10 +303,10 @@ pub fn check_becomes(attempt: &Attempt<'_>, name: &str, value: &str) -> Result<(
     // has created.
     let is_created =
         |op: &CatalogOp| matches!(op, CatalogOp::CreateRole(role) if role.name == value);
-    let catalog = match attempt.txn.scratch() {
+    let catalog = match attempt.txn.snapshot().scratch() {
         Some(own)
             if state.catalog().role_by_name(value).is_none()
-                && attempt.txn.catalog_ops().iter().any(is_created) =>
+                && attempt.txn.catalog_changes().ops().iter().any(is_created) =>
         {
             own.catalog()
         }

@@ -51,7 +51,7 @@ pub(super) async fn vacuum(
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
     let done = Output::Complete("VACUUM".to_owned());
-    if !attempt.txn.is_single() || attempt.txn.is_read_only() {
+    if !attempt.txn.status().is_single() || attempt.txn.status().is_read_only() {
         let message = "VACUUM has no effect in a transaction block or a read-only transaction";
         attempt
             .messages
@@ -82,7 +82,7 @@ pub(super) async fn vacuum(
     );
     lock_and_advance(attempt, locks, point).await?;
     for (item, shard) in wasteful {
-        attempt.txn.begin_writing();
+        attempt.txn.current_mut().begin_writing();
         attempt.txn.read_tables([shard.id()]);
         block_in_place(|| rewrite(attempt, item, shard, point))?;
     }
@@ -99,7 +99,7 @@ fn rewrite(attempt: &mut Attempt<'_>, item: &Item, shard: &Shard, point: &ReadPo
         attempt,
         point,
         shard.id(),
-        attempt.txn.write_bytes() + shard.bytes() as usize,
+        attempt.txn.writes().bytes() + shard.bytes() as usize,
     );
     let mut writer = is_load
         .then(|| load::begin(attempt, point, shard.id(), true))

@@ -77,7 +77,7 @@ pub(super) fn check_rows(
     checks: &RowChecks,
     point: &ReadPoint,
 ) -> Result<()> {
-    let state = Arc::clone(attempt.txn.view(point).0);
+    let state = Arc::clone(attempt.txn.snapshot().view(point).0);
     let (catalog, ts) = (state.catalog(), state.last_ts());
     let item = catalog.item(checks.table).ok_or_else(SqlError::conflict)?;
     let ItemKind::Table(table) = &item.kind else {
@@ -141,7 +141,7 @@ pub(super) fn check_changed_keys(
     point: &ReadPoint,
     since: Timestamp,
 ) -> Result<usize> {
-    let state = attempt.txn.view(point).0;
+    let state = attempt.txn.snapshot().view(point).0;
     let catalog = state.catalog();
     let item = catalog.item(checks.table).ok_or_else(SqlError::conflict)?;
     let shard = item

@@ -62,8 +62,8 @@ pub(super) async fn check_in_passes(
             // The operations were planned for the first catalog. The commit plans them again.
             point.state = Arc::new(first.state.with_rows_of(&latest));
         }
-        attempt.txn.set_read_point(point.clone());
-        attempt.txn.forget_scratch();
+        attempt.txn.snapshot_mut().set_read_point(point.clone());
+        attempt.txn.snapshot_mut().forget_scratch();
         if is_locked && Bug::UniqueIndexSkipsLastPass.is_active() {
             return Ok(point);
         }

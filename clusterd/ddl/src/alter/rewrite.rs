@@ -111,7 +111,7 @@ impl Rewrite {
         point: &ReadPoint,
         catalog: &Arc<Catalog>,
     ) -> Result<Rewrite> {
-        let (state, ts) = attempt.txn.view(point);
+        let (state, ts) = attempt.txn.snapshot().view(point);
         let old = catalog.item(plan.id).ok_or_else(SqlError::conflict)?;
         let new = plan.updates.iter().find(|item| item.id == plan.id);
         let new = new.ok_or_else(|| SqlError::internal("new values for a table that stays"))?;

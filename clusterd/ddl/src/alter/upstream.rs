@@ -33,7 +33,7 @@ pub(crate) fn migrate(
     plans: &[AlterPlan],
     point: &ReadPoint,
 ) -> Result<()> {
-    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     let (mut changes, mut rewrites) = (vec![], vec![]);
     for plan in plans {
         let old = catalog.item(plan.id).ok_or_else(SqlError::conflict)?;
@@ -133,7 +133,7 @@ pub(crate) fn follow_column_name(
     point: &ReadPoint,
 ) -> Result<()> {
     let (renamed, maker) = (
-        Arc::clone(attempt.txn.view(point).0.catalog()),
+        Arc::clone(attempt.txn.snapshot().view(point).0.catalog()),
         plan_options(attempt),
     );
     let readers = update_in_order(
@@ -185,7 +185,7 @@ fn add_with_sinks(
         format!("build \"{name}\" again")
     })?;
     add_ops(attempt, ops.clone(), point, |_| false)?;
-    if attempt.txn.is_single() {
+    if attempt.txn.status().is_single() {
         show_ops(attempt.context, attempt.txn, &ops, point)?;
     }
     Ok(())

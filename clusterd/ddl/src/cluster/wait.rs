@@ -34,6 +34,7 @@ pub(crate) async fn alter_and_wait(
 ) -> Result<Output, Failure> {
     attempt
         .txn
+        .status()
         .check_no_script("ALTER CLUSTER ... WAIT UNTIL READY")?;
     let (adapter, catalog) = (Arc::clone(attempt.adapter), point.state.catalog());
     let known = cluster(catalog, alter.id)?;
@@ -90,14 +91,14 @@ pub(crate) async fn alter_and_wait(
             .notice(Notice::warning(sqlstate, format!("{message}. {STAYS}")));
     }
     // A later COMMIT of the pipeline cannot plan this statement again.
-    attempt.txn.history_mut().give_up();
+    attempt.txn.catalog_changes_mut().history_mut().give_up();
     Ok(Output::Complete("ALTER CLUSTER".to_owned()))
 }
 
 /// As [`commit_alone`], and ends the lease of the read point.
 async fn commit(attempt: &mut Attempt<'_>, ops: Vec<CatalogOp>) -> Result<bool, Failure> {
     let is_committed = ops.is_empty() || commit_alone(attempt, ops).await?;
-    attempt.reset_transaction(attempt.txn.block());
+    attempt.reset_transaction(attempt.txn.status().block());
     Ok(is_committed)
 }
 

@@ -49,7 +49,7 @@ pub fn follow_upstream<'a>(
             let tables = WantedTables::Changed(reported.clone());
             let plan = IngestPlan::of("ALTER SOURCE", catalog, Item::clone(source), tables);
             let refusals = ingest(attempt, &plan, &point, &mut upstream).await?;
-            if attempt.txn.catalog_ops().is_empty() {
+            if attempt.txn.catalog_changes().ops().is_empty() {
                 return Ok(MigrationOutcome::Unchanged(refusals));
             }
             if commit_alone(attempt, vec![])
@@ -59,7 +59,7 @@ pub fn follow_upstream<'a>(
                 return Ok(MigrationOutcome::Changed);
             }
             attempt.messages.forget_notices(0);
-            attempt.reset_transaction(attempt.txn.block());
+            attempt.reset_transaction(attempt.txn.status().block());
             attempt.held_locks_mut().set_turn(None);
             if let QueueWaitOutcome::First(turn) =
                 attempt.adapter.queue(ContentionKey::CATALOG, false).await

@@ -103,7 +103,7 @@ pub(super) fn apply<T>(
             Some(MigrationStep::Joint(tables)) => obstacles.apart.extend(tables),
         }
         attempt.messages.forget_notices(notices);
-        attempt.reset_transaction(attempt.txn.block());
+        attempt.reset_transaction(attempt.txn.status().block());
         fix_read_point(attempt, point.clone());
     }
 }
@@ -192,17 +192,17 @@ fn shown(
     point: &ReadPoint,
     step: impl FnOnce(&mut Attempt<'_>) -> Result<()>,
 ) -> Result<()> {
-    let first = attempt.txn.catalog_ops().len();
+    let first = attempt.txn.catalog_changes().ops().len();
     step(attempt)?;
-    let ops = attempt.txn.catalog_ops()[first..].to_vec();
-    if attempt.txn.is_block() || ops.is_empty() {
+    let ops = attempt.txn.catalog_changes().ops()[first..].to_vec();
+    if attempt.txn.status().is_block() || ops.is_empty() {
         return Ok(());
     }
     show_ops(attempt.context, attempt.txn, &ops, point)
 }
 
 fn catalog_of(attempt: &Attempt<'_>, point: &ReadPoint) -> Arc<Catalog> {
-    Arc::clone(attempt.txn.view(point).0.catalog())
+    Arc::clone(attempt.txn.snapshot().view(point).0.catalog())
 }
 
 fn rename_labels(attempt: &mut Attempt<'_>, ty: UserType, point: &ReadPoint) -> Result<()> {

@@ -34,8 +34,9 @@ pub(super) async fn written_rows(
         return Ok(WrittenRows::Few(vec![(row, 1)]));
     }
     // These statements need all their rows at once.
-    let needs_all =
-        dml.finds_locked || attempt.txn.pending().is_some() || attempt.txn.is_in_round();
+    let needs_all = dml.finds_locked
+        || attempt.txn.current().pending().is_some()
+        || attempt.txn.current().is_in_round();
     let shard = item.shard().filter(|_| !needs_all);
     let bytes_max = shard.and_then(|shard| super::load::threshold(attempt, dml, point, shard));
     read_written(attempt, &dml.exec, &dml.order_by, params, point, bytes_max).await
@@ -78,12 +79,12 @@ pub(super) async fn delete_all(
         && dml.returning.is_none()
         && !dml.links
         && Mfp::extract_from(rows).0.predicates.is_empty();
-    if !is_whole || txn.pending().is_some() || txn.is_in_round() {
+    if !is_whole || txn.current().pending().is_some() || txn.current().is_in_round() {
         return Ok(None);
     }
     // A block keeps the table locked against inserts, which is worth it only for a larger one.
-    let table = large_table(dml, txn.view(point).0)
-        .filter(|table| txn.is_single() || table.bytes() > LARGE_BYTES);
+    let table = large_table(dml, txn.snapshot().view(point).0)
+        .filter(|table| txn.status().is_single() || table.bytes() > LARGE_BYTES);
     let Some((shard, count)) = table.map(|table| (table.id(), table.rows())) else {
         return Ok(None);
     };

@@ -37,7 +37,7 @@ pub(super) fn threshold(
     // position.
     let (files, table) = (
         attempt.adapter.env.files(),
-        attempt.txn.view(point).0.shard(shard),
+        attempt.txn.snapshot().view(point).0.shard(shard),
     );
     let is_in_memory = |table: &&Arc<Shard>| !table.has_parts() && table.bytes() > bytes as u64 / 4;
     // Asking for the free space is a system call, which a change by key need not pay for.
@@ -77,7 +77,7 @@ pub(super) async fn write_stream(
     point: &ReadPoint,
 ) -> std::result::Result<Output, Failure> {
     let mut writer = load::begin(attempt, point, shard, false)?;
-    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     let returning = dml
         .returning
         .as_ref()

@@ -23,7 +23,7 @@ pub(super) fn merge_rows(
     point: &ReadPoint,
     changed: &mut DmlChanges<'_>,
 ) -> Result<()> {
-    let (state, _) = attempt.txn.view(point);
+    let (state, _) = attempt.txn.snapshot().view(point);
     let mut inserted: Vec<Vec<(Row, Diff)>> = vec![vec![]; dml.clauses.len()];
     let mut hits = BTreeMap::new();
     for (row, diff) in rows {
@@ -51,7 +51,7 @@ pub(super) fn merge_rows(
                 .touched
                 .as_ref()
                 .map_or(Ok(0), |earlier| earlier.get(&key))?;
-        let pending = attempt.txn.pending();
+        let pending = attempt.txn.current().pending();
         if hit > 1 && hit > table.read(CoveredBy::QueryPlan).copies_of(old.as_ref())?
             || pending.is_some_and(|pending| pending.has_changed(table.id(), &old))
         {

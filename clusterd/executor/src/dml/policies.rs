@@ -85,9 +85,12 @@ async fn first_violation(
     let unchecked = Bug::PolicyReadsUnchecked
         .is_active()
         .then(|| attempt.txn.reads_mut().open_scope());
-    attempt.txn.set_computed_rows(CHECKED_ROWS, rows);
+    attempt
+        .txn
+        .current_mut()
+        .set_computed_rows(CHECKED_ROWS, rows);
     let violations = read_rows(attempt, &check.violations, params, point, None).await;
-    attempt.txn.forget_computed_rows(CHECKED_ROWS);
+    attempt.txn.current_mut().forget_computed_rows(CHECKED_ROWS);
     if let Some(scope) = unchecked {
         drop(attempt.txn.reads_mut().close_scope(scope));
     }

@@ -46,12 +46,12 @@ pub(super) async fn resolve_conflicts(
     point: &ReadPoint,
     changed: &mut DmlChanges<'_>,
 ) -> Result<(), Failure> {
-    let (state, ts) = attempt.txn.view(point);
+    let (state, ts) = attempt.txn.snapshot().view(point);
     let state = Arc::clone(state);
     let shard = item.shard().ok_or(Failure::CatalogMoved)?;
     let table = state.shard(shard).ok_or(Failure::CatalogMoved)?;
     let mut touched = TouchedKeys::new(changed.touched.take());
-    if let Some(pending) = attempt.txn.pending() {
+    if let Some(pending) = attempt.txn.current().pending() {
         let updates = pending.updates(shard);
         touch_all(&mut touched, &conflict.arbiters, table, updates);
     }
@@ -65,7 +65,7 @@ pub(super) async fn resolve_conflicts(
             &mut touched,
         )
     })?;
-    if !attempt.txn.is_read_committed() {
+    if !attempt.txn.status().is_read_committed() {
         if touched.is_load() {
             attempt.txn.read(Read::Table(shard));
         } else {
@@ -206,9 +206,9 @@ async fn update_stored(
                 (Row::pack(columns), 1)
             };
             let pairs = taken.map(pair).collect();
-            attempt.txn.set_computed_rows(PAIRS, pairs);
+            attempt.txn.current_mut().set_computed_rows(PAIRS, pairs);
             let new = query::read_rows(attempt, query, params, point, None).await;
-            attempt.txn.forget_computed_rows(PAIRS);
+            attempt.txn.current_mut().forget_computed_rows(PAIRS);
             let mut new = new?;
             if let Some((calls, table)) = calls {
                 // Numbers are drawn in the order of the proposed rows.

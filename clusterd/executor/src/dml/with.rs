@@ -27,13 +27,13 @@ pub async fn run_in_parts(
 ) -> Result<Output, Failure> {
     // The main query's reads must be checked, too, even if it is a SELECT.
     if with.changes_rows() {
-        attempt.txn.begin_writing();
+        attempt.txn.current_mut().begin_writing();
     }
-    attempt.txn.begin_parts();
+    attempt.txn.current_mut().begin_parts();
     let done = run_parts(attempt, with, params, point).await;
-    let pending = attempt.txn.end_parts();
+    let pending = attempt.txn.current_mut().end_parts();
     let output = done?;
-    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     let written: BTreeSet<GlobalId> = pending.0.values().map(|table| table.item).collect();
     let refers = |table: &GlobalId| {
         let mut keys = catalog.rules.foreign_keys(*table);
@@ -145,7 +145,7 @@ async fn run_write(
 
 fn set_part_rows(txn: &mut Transaction, relation: GlobalId, rows: Vec<Row>) {
     let rows = rows.into_iter().map(|row| (row, 1)).collect();
-    txn.set_computed_rows(relation, rows);
+    txn.current_mut().set_computed_rows(relation, rows);
 }
 
 /// Runs a WITH query that names itself until it finds no more rows, or until the main query has

@@ -33,7 +33,7 @@ impl Preparer<'_> {
     /// Decides whether a planned statement may run, and returns the plan if so.
     ///
     /// `point` is the read point for which the statement was planned. The catalog of the plan,
-    /// which includes the transaction's own changes, is that of `self.attempt.txn.view(point)`.
+    /// which includes the transaction's own changes, is that of `self.attempt.txn.snapshot().view(point)`.
     ///
     /// # Errors
     /// If a parameter cannot be read by all nodes, or the transaction does not allow the statement.
@@ -56,10 +56,10 @@ impl Preparer<'_> {
             if let Some(statement) = access.writes
                 && !self.writes_temporary_rows(compiled, &access, point)
             {
-                self.attempt.txn.check_writable(statement)?;
+                self.attempt.txn.status().check_writable(statement)?;
             }
             if let Some(statement) = access.alone {
-                self.attempt.txn.check_alone(statement)?;
+                self.attempt.txn.status().check_alone(statement)?;
             }
         }
         Ok(compiled)
@@ -78,12 +78,14 @@ impl Preparer<'_> {
             Compiled::Plan(plan) => matches!(**plan, Plan::Write(WritePlan::CopyFrom(_))),
             Compiled::Select(_) => false,
         };
-        let catalog = self.attempt.txn.view(point).0.catalog();
+        let catalog = self.attempt.txn.snapshot().view(point).0.catalog();
         let is_temporary = |id: &GlobalId| {
             let item = catalog.item(*id);
             item.is_some_and(|item| catalog.temporary_schema_of(item).is_some())
         };
-        self.attempt.txn.is_read_only() && writes_rows && access.changes.iter().all(is_temporary)
+        self.attempt.txn.status().is_read_only()
+            && writes_rows
+            && access.changes.iter().all(is_temporary)
     }
 }
 

@@ -25,7 +25,7 @@ pub async fn prepare(
     sql: &str,
     type_oids: &[u32],
 ) -> Result<()> {
-    if attempt.txn.has_failed()
+    if attempt.txn.status().has_failed()
         && !super::parse(attempt, sql).is_ok_and(|p| is_end_of_transaction(&p))
     {
         return Err(failed_transaction());
@@ -69,10 +69,12 @@ async fn declared_types(attempt: &mut Attempt<'_>, oids: &[u32]) -> Result<Vec<O
         oids.all(|oid| named(*oid, catalog).is_some())
     };
     // This node may not have heard of a new type yet.
-    if !knows_all(attempt.txn.view(&point).0.catalog()) && !attempt.txn.has_failed() {
+    if !knows_all(attempt.txn.snapshot().view(&point).0.catalog())
+        && !attempt.txn.status().has_failed()
+    {
         point = barrier_point(attempt).await?;
     }
-    let catalog = attempt.txn.view(&point).0.catalog();
+    let catalog = attempt.txn.snapshot().view(&point).0.catalog();
     let declared = oids.iter().map(|oid| {
         if is_open(*oid) {
             Ok(None)
@@ -113,14 +115,14 @@ pub async fn execute_arguments(
             args.len()
         )));
     }
-    let eval = match attempt.txn.read_point() {
+    let eval = match attempt.txn.snapshot().read_point() {
         Some(point) if attempt.txn.reads().has_catalog() => attempt
             .context
-            .eval_context(attempt.txn.view(point).0.catalog()),
+            .eval_context(attempt.txn.snapshot().view(point).0.catalog()),
         Some(_) | None => attempt.context.eval.clone(),
     };
     let point = known_point(attempt.adapter, attempt.txn);
-    let catalog = Arc::clone(attempt.txn.view(&point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.snapshot().view(&point).0.catalog());
     let mut args = args.to_vec();
     with_values(attempt, &catalog, |values| {
         args.iter_mut().for_each(|arg| {

@@ -88,7 +88,7 @@ pub fn named_params<'p>(
         return Ok(Cow::Borrowed(params));
     }
     txn.read(Read::Catalog);
-    let functions = context.catalog_functions(txn.view(point).0.catalog());
+    let functions = context.catalog_functions(txn.snapshot().view(point).0.catalog());
     let mut values = params.values.clone();
     for (n, name) in &params.names {
         let (value, ty) = &mut values[*n];

@@ -32,6 +32,7 @@ async fn confirm_answers(attempt: &mut Attempt<'_>, latest: &ReadPoint) {
     let txn = &*attempt.txn;
     // A plan is valid only for the definitions that it was made for.
     let Some(point) = txn
+        .snapshot()
         .read_point()
         .filter(|_| keeps_definitions(txn, latest.state.catalog()))
     else {
@@ -69,7 +70,7 @@ async fn repeat(
     );
     let guard = SuspendedTransaction { attempt, own };
     let attempt = &mut *guard.attempt;
-    attempt.txn.set_read_point(point.clone());
+    attempt.txn.snapshot_mut().set_read_point(point.clone());
     let scope = attempt.txn.reads_mut().open_scope();
     let read = PlanRead {
         exec,

@@ -71,9 +71,10 @@ pub(super) async fn select_locked(
 ) -> Result<Vec<Row>, Failure> {
     attempt
         .txn
+        .status()
         .check_writable(&format!("SELECT {}", locked.clause))?;
     // A single SELECT ends before anybody could use its locks.
-    let takes_locks = attempt.txn.is_block() || attempt.txn.is_writing();
+    let takes_locks = attempt.txn.status().is_block() || attempt.txn.current().is_writing();
     let mut tables = if takes_locks {
         tables_to_lock(attempt.txn, locked, point)?
     } else {
@@ -148,7 +149,7 @@ fn tables_to_lock<'a>(
     locked: &'a LockedRows,
     point: &ReadPoint,
 ) -> Result<Vec<Table<'a>>, Failure> {
-    let catalog = Arc::clone(txn.view(point).0.catalog());
+    let catalog = Arc::clone(txn.snapshot().view(point).0.catalog());
     let mut tables = vec![];
     for of in &locked.tables {
         let item = catalog.item(of.table).ok_or(Failure::CatalogMoved)?;
@@ -381,7 +382,7 @@ fn manager_locks<'t>(
     targets: impl Iterator<Item = &'t LockTarget>,
     point: &ReadPoint,
 ) -> Result<Vec<Lock>, SqlError> {
-    let ((state, ts), mut locks) = (txn.view(point), vec![]);
+    let ((state, ts), mut locks) = (txn.snapshot().view(point), vec![]);
     for target in targets {
         locks.extend(Lock::of_durable(target.object, target.mode));
         let (LockObject::Row { shard, space, .. }, Some(read)) = (target.object, &target.read)

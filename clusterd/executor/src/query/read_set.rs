@@ -48,7 +48,7 @@ fn remember_footprint(
     params: &Params,
     point: &ReadPoint,
 ) {
-    let catalog = txn.view(point).0.catalog();
+    let catalog = txn.snapshot().view(point).0.catalog();
     // Without constraints, so that no table is left out because of one.
     let definitions = ViewDefinitions::maintained(true);
     let rows =
@@ -75,7 +75,7 @@ fn remember_footprint(
 /// Records the versions of the objects that were read: what was read through a view is valid
 /// only while the view has the same definition.
 fn remember_definitions(txn: &mut Transaction, exec: &SelectExec) {
-    let Some(point) = txn.read_point() else {
+    let Some(point) = txn.snapshot().read_point() else {
         return;
     };
     let catalog = point.state.catalog();
@@ -99,7 +99,9 @@ pub(super) fn whole_tables(txn: &Transaction, exec: &SelectExec) -> BTreeSet<Sha
 
 /// Whether the commit checks the reads of queries. A single SELECT commits nothing.
 pub(super) fn checks_reads(txn: &Transaction) -> bool {
-    !txn.is_read_committed() && txn.may_write() && (!txn.is_single() || txn.is_writing())
+    !txn.status().is_read_committed()
+        && txn.may_write()
+        && (!txn.status().is_single() || txn.current().is_writing())
 }
 
 /// Watches the tables that count as read whole because of this query, and did not `before`.

@@ -194,7 +194,7 @@ impl<'a> GatewayRelations<'a> {
         let attempt = self.session.attempt;
         let attempt =
             attempt.ok_or_else(|| SqlError::internal("a cursor reads a system relation"))?;
-        let relation = match attempt.txn.computed_rows(id) {
+        let relation = match attempt.txn.current().computed_rows(id) {
             Some(given) => Arc::new(SystemRelation::new(Arc::clone(given))),
             None => introspection::system_relation(attempt, id, self.catalog, self.view)?,
         };

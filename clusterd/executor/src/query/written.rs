@@ -42,7 +42,7 @@ pub async fn read_written(
     };
     // Its updates and the scratch state take the same again.
     let bytes_max = bytes_max.min(attempt.memory.bytes_max() / 4);
-    let is_scan = |(shard, rows)| !may_use_tree(attempt.txn.view(point).0, shard, rows);
+    let is_scan = |(shard, rows)| !may_use_tree(attempt.txn.snapshot().view(point).0, shard, rows);
     let is_streamed = order_by.is_empty() && exec.filtered_table().is_some_and(is_scan);
     let budget = if is_streamed {
         Budget {

@@ -13,7 +13,7 @@ use syntax::ast::{IsolationLevel, SnapshotId, TransactionMode, TransactionScope}
 
 /// SET TRANSACTION SNAPSHOT: the transaction reads what another one reads.
 fn import_snapshot(attempt: &mut Attempt<'_>, id: SnapshotId) -> Result<()> {
-    if attempt.txn.read_point().is_some() {
+    if attempt.txn.snapshot().read_point().is_some() {
         let message = "SET TRANSACTION SNAPSHOT must be called before any query";
         return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
     }
@@ -27,14 +27,14 @@ fn import_snapshot(attempt: &mut Attempt<'_>, id: SnapshotId) -> Result<()> {
     })?;
     fix_read_point(attempt, point);
     // The transaction must keep the imported snapshot for all statements.
-    attempt.txn.set_read_committed(false);
+    attempt.txn.status_mut().set_read_committed(false);
     Ok(())
 }
 
 /// Begins an implicit transaction, which all statements up to
 /// `frontend::run::commit::finish_pipeline` share.
 pub fn begin_pipeline(attempt: &mut Attempt<'_>) {
-    if attempt.txn.is_single() {
+    if attempt.txn.status().is_single() {
         attempt.reset_transaction(TransactionBlock::Implicit);
         attempt.context.settings.begin_transaction();
     }
@@ -43,19 +43,19 @@ pub fn begin_pipeline(attempt: &mut Attempt<'_>) {
 /// Called after an error. A transaction block stays open, as failed, until it is ended.
 pub fn fail_transaction(attempt: &mut Attempt<'_>) {
     end_single_statement(attempt);
-    attempt.txn.fail();
+    attempt.txn.status_mut().fail();
     locks::settle(attempt);
 }
 
 /// Ends the transaction of a single statement that has nothing to commit.
 pub fn end_single_statement(attempt: &mut Attempt<'_>) {
-    if attempt.txn.is_single() {
+    if attempt.txn.status().is_single() {
         attempt.reset_transaction(TransactionBlock::Auto);
     }
 }
 
 pub fn begin(attempt: &mut Attempt<'_>, modes: &[TransactionMode]) -> Result<()> {
-    match attempt.txn.block() {
+    match attempt.txn.status().block() {
         TransactionBlock::Explicit => {
             attempt.messages.notice(Notice::warning(
                 SqlState::ACTIVE_SQL_TRANSACTION,
@@ -64,7 +64,7 @@ pub fn begin(attempt: &mut Attempt<'_>, modes: &[TransactionMode]) -> Result<()>
         }
 
         TransactionBlock::Implicit => {
-            attempt.txn.make_explicit();
+            attempt.txn.status_mut().make_explicit();
             attempt.context.settings.keep_modes();
         }
         TransactionBlock::Auto => {
@@ -105,11 +105,11 @@ fn apply_modes(attempt: &mut Attempt<'_>, modes: &[TransactionMode]) -> Result<(
 
 fn set_read_only(context: &mut Context, txn: &mut Transaction, read_only: bool) -> Result<()> {
     let error = |message| Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
-    if txn.is_read_only() && !read_only {
+    if txn.status().is_read_only() && !read_only {
         if txn.savepoints().are_open() {
             return error("cannot set transaction read-write mode inside a read-only transaction");
         }
-        if txn.read_point().is_some() {
+        if txn.snapshot().read_point().is_some() {
             return error("transaction read-write mode must be set before any query");
         }
     }
@@ -121,7 +121,7 @@ pub fn store_read_only(
     txn: &mut Transaction,
     read_only: bool,
 ) -> Result<()> {
-    txn.set_read_only(read_only);
+    txn.status_mut().set_read_only(read_only);
     let value = on_or_off(read_only);
     let settings = &mut context.settings;
     settings.set("transaction_read_only", value, true)
@@ -136,10 +136,10 @@ pub fn set_mode(
     value: &str,
 ) -> Result<()> {
     let value = context.settings.check(name, value)?;
-    if txn.is_single() {
+    if txn.status().is_single() {
         return Ok(());
     }
-    let is_late = txn.read_point().is_some();
+    let is_late = txn.snapshot().read_point().is_some();
     let is_nested = txn.savepoints().are_open();
     let is_new =
         context.settings.granted_level(&value) != context.settings.known("transaction_isolation");
@@ -165,7 +165,7 @@ pub fn set_mode(
 /// Reports COMMIT and ROLLBACK outside of a transaction block. They still end an implicit
 /// transaction.
 pub fn check_begun(attempt: &mut Attempt<'_>, statement: &str, chain: bool) -> Result<()> {
-    if attempt.txn.block() == TransactionBlock::Explicit {
+    if attempt.txn.status().block() == TransactionBlock::Explicit {
         return Ok(());
     }
     if chain {
@@ -189,7 +189,7 @@ pub fn modes(context: &Context, txn: &Transaction) -> [TransactionMode; 3] {
     } else {
         IsolationLevel::StrictSerializable
     };
-    let access = if txn.is_read_only() {
+    let access = if txn.status().is_read_only() {
         TransactionMode::ReadOnly
     } else {
         TransactionMode::ReadWrite
@@ -215,7 +215,7 @@ pub fn set_transaction(
     scope: TransactionScope,
 ) -> Result<Output> {
     match scope {
-        TransactionScope::Current if attempt.txn.is_single() => {
+        TransactionScope::Current if attempt.txn.status().is_single() => {
             attempt.messages.notice(Notice::warning(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "SET TRANSACTION can only be used in transaction blocks",

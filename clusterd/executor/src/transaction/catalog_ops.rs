@@ -28,19 +28,22 @@ pub fn add_ops(
     point: &ReadPoint,
     has_new_dataflow: impl Fn(&Item) -> bool,
 ) -> Result<()> {
-    check_keeps_sinks(attempt.txn.view(point).0.catalog(), &ops)?;
-    check_keeps_unsent(attempt.txn.view(point).0, &ops)?;
-    altered_sinks::check_updates(attempt.txn.view(point).0, &ops)?;
+    check_keeps_sinks(attempt.txn.snapshot().view(point).0.catalog(), &ops)?;
+    check_keeps_unsent(attempt.txn.snapshot().view(point).0, &ops)?;
+    altered_sinks::check_updates(attempt.txn.snapshot().view(point).0, &ops)?;
     warn_of_lost_history(attempt.txn, attempt.messages, &ops, point);
-    ops.extend(default_grants(attempt.txn.view(point).0.catalog(), &ops));
-    if attempt.txn.is_block() || attempt.txn.replaying().is_some() {
+    ops.extend(default_grants(
+        attempt.txn.snapshot().view(point).0.catalog(),
+        &ops,
+    ));
+    if attempt.txn.status().is_block() || attempt.txn.catalog_changes().replaying().is_some() {
         show_ops(attempt.context, attempt.txn, &ops, point)?;
         let created = ops.iter().filter_map(|op| match op {
             CatalogOp::CreateItem(item) if item.plan().is_some() => Some(item.id),
             CatalogOp::UpdateItem(item) if has_new_dataflow(item) => Some(item.id),
             _ => None,
         });
-        attempt.txn.add_unreadable(created);
+        attempt.txn.catalog_changes_mut().add_unreadable(created);
         for op in &ops {
             if let CatalogOp::CreateItem(item) = op
                 && let Some(sequence) = item.sequence()
@@ -52,7 +55,7 @@ pub fn add_ops(
             }
         }
     }
-    attempt.txn.add_catalog_ops(ops);
+    attempt.txn.catalog_changes_mut().add_ops(ops);
     Ok(())
 }
 
@@ -72,10 +75,10 @@ pub fn show_ops(
 
 /// Gives a single statement a state with its own operations. A block always has one.
 pub fn show_own_ops(context: &Context, txn: &mut Transaction, point: &ReadPoint) -> Result<()> {
-    if txn.scratch().is_some() || txn.catalog_ops().is_empty() {
+    if txn.snapshot().scratch().is_some() || txn.catalog_changes().ops().is_empty() {
         return Ok(());
     }
-    let ops = txn.catalog_ops().to_vec();
+    let ops = txn.catalog_changes().ops().to_vec();
     show_ops(context, txn, &ops, point)
 }
 
@@ -93,9 +96,9 @@ pub fn check_keeps_history(
     point: &ReadPoint,
     change: impl Fn(&str) -> String,
 ) -> Result<()> {
-    let catalog = txn.view(point).0.catalog();
+    let catalog = txn.snapshot().view(point).0.catalog();
     check_keeps_sinks(catalog, ops)?;
-    check_keeps_unsent(txn.view(point).0, ops)?;
+    check_keeps_unsent(txn.snapshot().view(point).0, ops)?;
     match losing_history(txn, ops, catalog).first() {
         None => Ok(()),
         Some(Item { name, .. }) => {
@@ -113,7 +116,7 @@ pub fn warn_of_lost_history(
     ops: &[CatalogOp],
     point: &ReadPoint,
 ) {
-    let catalog = Arc::clone(txn.view(point).0.catalog());
+    let catalog = Arc::clone(txn.snapshot().view(point).0.catalog());
     for Item { name, .. } in losing_history(txn, ops, &catalog) {
         let message = format!("the retained history of \"{name}\" begins again");
         messages.notice(Notice::warning(SqlState::WARNING, message));
@@ -129,7 +132,7 @@ fn losing_history<'a>(txn: &Transaction, ops: &[CatalogOp], catalog: &'a Catalog
     }
     // A dataflow that this transaction has made has no history yet.
     let retaining = catalog.properties.retentions().map(|(id, _)| id);
-    let retaining = retaining.filter(|id| !txn.unreadable().contains(id));
+    let retaining = retaining.filter(|id| !txn.catalog_changes().unreadable().contains(id));
     let items = retaining.filter_map(|id| catalog.item(id));
     let items = items.filter(|item| ops.iter().any(|op| ends_history(catalog, op, item)));
     items.map(|item| &**item).collect()

@@ -52,20 +52,23 @@ pub(crate) fn claim(
         return;
     };
     if !updates.is_empty() && !identifies_rows(item) {
-        attempt.txn.add_claims([Claim {
+        attempt.txn.writes_mut().add_claims([Claim {
             shard: table.id(),
             target: ClaimTarget::KeylessRows,
         }]);
     }
-    let unlocked = attempt.txn.claims().len() + updates.len() * table.key_spaces().len().max(1);
+    let unlocked =
+        attempt.txn.writes().claims().len() + updates.len() * table.key_spaces().len().max(1);
     let is_full = attempt.held_locks().count() + unlocked > LOCKS_MAX;
     let target = match kind {
         WriteKind::Insert if is_full || unlocked > INSERT_LOCKS_MAX => ClaimTarget::NewRows,
         WriteKind::Change if is_full => ClaimTarget::Table,
         WriteKind::Replace => ClaimTarget::Table,
-        WriteKind::Insert | WriteKind::Change => return attempt.txn.claim_updates(table, updates),
+        WriteKind::Insert | WriteKind::Change => {
+            return attempt.txn.writes_mut().claim_updates(table, updates);
+        }
     };
-    attempt.txn.add_claims([Claim {
+    attempt.txn.writes_mut().add_claims([Claim {
         shard: table.id(),
         target,
     }]);
@@ -89,7 +92,7 @@ pub fn claim_table(txn: &mut Transaction, point: &ReadPoint, item: &Item, target
         shard: table.id(),
         target,
     });
-    txn.add_claims(claim);
+    txn.writes_mut().add_claims(claim);
 }
 
 /// The table, if other transactions can write the same rows.
@@ -220,12 +223,18 @@ pub(crate) async fn lock_table(
 /// gates of its tables.
 pub(super) fn commit_locks(attempt: &mut Attempt<'_>) -> WantedLocks {
     let (level, txn) = (locks::level(attempt.adapter), &mut *attempt.txn);
-    let mut claims = txn.take_claims();
-    if !level.has(Feature::TableLocks) && txn.catalog_ops().iter().any(CatalogOp::changes_catalog) {
+    let mut claims = txn.writes_mut().take_claims();
+    if !level.has(Feature::TableLocks)
+        && txn
+            .catalog_changes()
+            .ops()
+            .iter()
+            .any(CatalogOp::changes_catalog)
+    {
         // DDL waits for no writer. The writers that it affects fail the checks of their commits.
         claims.clear();
     }
-    let writer = if txn.is_single() {
+    let writer = if txn.status().is_single() {
         Writer::SingleStatement
     } else {
         Writer::Block
@@ -234,6 +243,7 @@ pub(super) fn commit_locks(attempt: &mut Attempt<'_>) -> WantedLocks {
     // A use of a key of another table conflicts with the writers of that table, too.
     let tables = txn
         .writes()
+        .by_shard()
         .keys()
         .copied()
         .chain(txn.references().tables());
@@ -279,19 +289,24 @@ pub(super) fn locked_by_others(attempt: &Attempt<'_>) -> Vec<(LockObject, RowLoc
     if view.locks().is_empty() {
         return vec![];
     }
-    let locked = attempt.txn.writes().iter().flat_map(|(shard, writes)| {
-        let changes_many = writes.truncate
-            || writes
-                .loads
-                .iter()
-                .any(table_engine::shard::Forest::has_deletions);
-        view.locks_in_the_way(
-            attempt.context.session(),
-            *shard,
-            changes_many,
-            &writes.updates,
-        )
-    });
+    let locked = attempt
+        .txn
+        .writes()
+        .by_shard()
+        .iter()
+        .flat_map(|(shard, writes)| {
+            let changes_many = writes.truncate
+                || writes
+                    .loads
+                    .iter()
+                    .any(table_engine::shard::Forest::has_deletions);
+            view.locks_in_the_way(
+                attempt.context.session(),
+                *shard,
+                changes_many,
+                &writes.updates,
+            )
+        });
     locked.collect()
 }
 

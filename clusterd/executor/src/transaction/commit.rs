@@ -37,10 +37,16 @@ pub const CHUNK_BYTES: usize = 256 * 1024;
 pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
     attempt.keep();
     drop_temporary_tables(attempt)?;
-    if attempt.txn.has_loads() {
+    if attempt.txn.writes().has_loads() {
         // The commit has no locks yet, and can still be cancelled.
         attempt.activity().set_load_phase(LoadPhase::Copying);
-        Box::pin(attempt.txn.replicate_loads(&attempt.adapter.env)).await?;
+        Box::pin(
+            attempt
+                .txn
+                .writes_mut()
+                .replicate_loads(&attempt.adapter.env),
+        )
+        .await?;
     }
     let unlocked = lock_commit(attempt).await?;
     let depends_on_catalog = attempt.txn.depends_on_catalog();
@@ -62,13 +68,13 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
         attempt.next_token()
     };
     // Sorting a million rows would block other sessions on this thread.
-    let writes = if attempt.txn.write_bytes() > CHUNK_BYTES {
-        host::block_in_place(|| attempt.txn.take_writes())
+    let writes = if attempt.txn.writes().bytes() > CHUNK_BYTES {
+        host::block_in_place(|| attempt.txn.writes_mut().take())
     } else {
-        attempt.txn.take_writes()
+        attempt.txn.writes_mut().take()
     };
     let hears_itself = attempt.has_inbox() && !attempt.txn.notifications().is_empty();
-    let mut catalog_ops = attempt.txn.take_catalog_ops();
+    let mut catalog_ops = attempt.txn.catalog_changes_mut().take_ops();
     catalog_ops.extend(attempt.txn.sequences().ops());
     catalog_ops.extend(attempt.txn.notifications_mut().take_ops());
     if attempt.durable_locks().asked_in_transaction() {
@@ -97,8 +103,8 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
     let slots = slots_of_dropped(attempt.adapter, &txn.catalog_ops);
     // A transaction that is not run again keeps a copy, which it sends after it has waited for its
     // locks.
-    let spare =
-        (!attempt.txn.is_retried() && !unlocked.locks.is_empty()).then(|| Box::new(txn.clone()));
+    let spare = (!attempt.txn.current().is_retried() && !unlocked.locks.is_empty())
+        .then(|| Box::new(txn.clone()));
     let (mut outcome, mut committing) = propose(attempt, txn).await?;
     if let (Outcome::NotLocked(NotLocked::Taken), Some(mut txn)) = (&outcome, spare) {
         drop(committing);
@@ -125,12 +131,12 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
             Some(Failure::Locking(LockRetry::Blocked(unlocked)))
         }
         Outcome::Conflict { shard: Some(shard) }
-            if attempt.txn.is_block() && attempt.txn.reads().repeatable_count() == 0 =>
+            if attempt.txn.status().is_block() && attempt.txn.reads().repeatable_count() == 0 =>
         {
             Some(Failure::Rejected(conflict::at_commit(attempt, shard)))
         }
         // No check protects the rows that the transaction changes, and one of them is missing.
-        Outcome::Invalid { .. } if attempt.txn.is_read_committed() => {
+        Outcome::Invalid { .. } if attempt.txn.status().is_read_committed() => {
             Some(Failure::SnapshotTooOld(SqlError::conflict().with_detail(
                 "The transaction has lost its locks, and another one has changed its rows.",
             )))
@@ -164,14 +170,17 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
             .durable_locks_mut()
             .note_released(&Unlock::Transaction);
     }
-    if attempt.txn.is_single() {
+    if attempt.txn.status().is_single() {
         attempt.reset_transaction(TransactionBlock::Auto);
     } else {
         // The effects were committed or rejected. The end of the block must not commit them
         // again.
-        *attempt.txn = Transaction::new(attempt.txn.block(), attempt.txn.is_read_only());
+        *attempt.txn = Transaction::new(
+            attempt.txn.status().block(),
+            attempt.txn.status().is_read_only(),
+        );
         if failed.is_some() {
-            attempt.txn.fail();
+            attempt.txn.status_mut().fail();
         }
     }
     if let Some(before) = lacking.filter(|_| failed.is_none()) {
@@ -214,7 +223,7 @@ async fn wait_for_trees(attempt: &mut Attempt<'_>, lacked_before: BTreeMap<Shard
 async fn lock_commit(attempt: &mut Attempt<'_>) -> Result<WantedLocks, Failure> {
     let (mut wanted, txn) = (commit_locks(attempt), &*attempt.txn);
     // A large commit is not sent optimistically, because a refusal would drop its chunks.
-    let is_small = txn.write_bytes() <= CHUNK_BYTES && !txn.has_loads();
+    let is_small = txn.writes().bytes() <= CHUNK_BYTES && !txn.writes().has_loads();
     let waits_in_log =
         !locks::has_table_locks(attempt.adapter) && !locked_by_others(attempt).is_empty();
     if is_small && !waits_in_log {
@@ -224,7 +233,9 @@ async fn lock_commit(attempt: &mut Attempt<'_>) -> Result<WantedLocks, Failure> 
     while let Err(failure) = Box::pin(locks::lock_or_retry(attempt, wanted)).await {
         match failure {
             // The other statements of a round must not wait for this one.
-            Failure::Locking(LockRetry::Blocked(blocked)) if !attempt.txn.is_in_round() => {
+            Failure::Locking(LockRetry::Blocked(blocked))
+                if !attempt.txn.current().is_in_round() =>
+            {
                 Box::pin(wait_at_commit(attempt, blocked)).await?;
             }
             failure => return Err(failure),
@@ -251,7 +262,8 @@ async fn wait_at_commit(attempt: &mut Attempt<'_>, wanted: WantedLocks) -> Resul
         .await
         .map_err(|error| match keyless {
             Some(shard)
-                if error.sqlstate == SqlState::DEADLOCK_DETECTED && attempt.txn.is_block() =>
+                if error.sqlstate == SqlState::DEADLOCK_DETECTED
+                    && attempt.txn.status().is_block() =>
             {
                 conflict::at_commit(attempt, shard)
             }

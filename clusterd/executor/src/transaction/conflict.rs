@@ -99,7 +99,7 @@ fn error(attempt: &Attempt<'_>, shard: ShardId, kind: ConflictKind) -> SqlError 
     let error = SqlError::conflict().with_detail(format!(
         "Conflict on table \"{table}\" ({label}): another transaction has {what}."
     ));
-    if attempt.txn.is_read_committed() {
+    if attempt.txn.status().is_read_committed() {
         error
     } else {
         error.with_hint(WAYS_OUT)

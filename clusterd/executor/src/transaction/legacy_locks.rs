@@ -114,7 +114,7 @@ pub(super) async fn wait_for_written_rows(attempt: &mut Attempt<'_>) -> Result<(
             return Ok(());
         };
         // The other statements of a round must not wait for this one.
-        if attempt.txn.is_in_round() {
+        if attempt.txn.current().is_in_round() {
             return Err(Failure::LeavesRound(ContentionKey::table(table)));
         }
         let _running = attempt.mark_running();

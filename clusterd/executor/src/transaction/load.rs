@@ -33,7 +33,7 @@ pub const CHUNK_BYTES: usize = 512 << 10;
 
 /// The size from which on writes to a table are a load. `None` while some node knows no parts.
 pub fn threshold(attempt: &Attempt<'_>, point: &ReadPoint, shard: ShardId) -> Option<usize> {
-    let state = attempt.txn.view(point).0;
+    let state = attempt.txn.snapshot().view(point).0;
     let has_parts = state.shard(shard).is_some_and(|shard| shard.has_parts());
     state
         .catalog()
@@ -65,7 +65,7 @@ pub fn begin(
     show_own_ops(context, txn, point)?;
     show_writes(context, txn, point)?;
     txn.begin_load(point, || ReadLease::new(leases, number, point.ts));
-    txn.view(point).0.load_writer(shard, truncate)
+    txn.snapshot().view(point).0.load_writer(shard, truncate)
 }
 
 /// `updates` are as for [`super::scratch::write`].
@@ -102,7 +102,7 @@ pub fn finish(
     };
     claim_table(attempt.txn, point, item, target);
     let (context, txn) = (&*attempt.context, &mut *attempt.txn);
-    if txn.is_block() {
+    if txn.status().is_block() {
         txn.references_mut().note_keys(item);
     }
     // The load may delete rows that the transaction has inserted, whose keys must still be free
@@ -140,8 +140,8 @@ pub fn spill_writes(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<()> 
         .config()
         .tail_bytes
         .min(attempt.memory.bytes_max() / 8);
-    if txn.is_single()
-        || txn.write_bytes() <= txn.saved_write_bytes() + bytes_max
+    if txn.status().is_single()
+        || txn.writes().bytes() <= txn.saved_write_bytes() + bytes_max
         || attempt.are_writes_protected()
         || !point.state.catalog().level.has(Feature::Parts)
     {
@@ -151,6 +151,7 @@ pub fn spill_writes(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<()> 
     let sizes: Vec<_> = attempt
         .txn
         .writes()
+        .by_shard()
         .iter()
         .map(|(shard, writes)| (*shard, bytes_of(&writes.updates)))
         .collect();
@@ -160,7 +161,7 @@ pub fn spill_writes(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<()> 
         .into_iter()
         .filter(|(_, bytes)| *bytes > bytes_max / 2 / tables)
     {
-        if attempt.txn.view(point).0.shard(shard).is_none() {
+        if attempt.txn.snapshot().view(point).0.shard(shard).is_none() {
             continue;
         }
         let writer = begin(attempt, point, shard, false)?;

@@ -381,7 +381,7 @@ pub fn settle(attempt: &mut Attempt<'_>) {
         .txn
         .savepoints()
         .newest()
-        .filter(|_| attempt.txn.has_failed())
+        .filter(|_| attempt.txn.status().has_failed())
     {
         attempt.held_locks_mut().roll_back(savepoint);
     }

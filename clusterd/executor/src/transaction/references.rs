@@ -47,7 +47,7 @@ pub(super) fn note_chunk(
     item: &catalog::Item,
     updates: &[(Row, repr::Diff)],
 ) -> Result<()> {
-    let (state, ts) = attempt.txn.view(point);
+    let (state, ts) = attempt.txn.snapshot().view(point);
     let state = Arc::clone(state);
     let mut left = attempt.txn.references_mut().take_noted();
     attempt
@@ -114,13 +114,13 @@ fn settle(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<()> {
             owed.entry((Side::Removed, name)).or_default().extend(left);
         }
     }
-    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     for ((side, name), keys) in owed {
         let Some(link) = Link::named(&catalog, name) else {
             continue;
         };
         // Outside of a block the statement ends with its commit.
-        if attempt.txn.is_block()
+        if attempt.txn.status().is_block()
             && attempt
                 .txn
                 .references()
@@ -138,7 +138,7 @@ fn settle(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<()> {
 
 /// Checks the keys that were left to COMMIT.
 pub fn settle_deferred(attempt: &mut Attempt<'_>) -> Result<()> {
-    let Some(point) = attempt.txn.read_point().cloned() else {
+    let Some(point) = attempt.txn.snapshot().read_point().cloned() else {
         return Ok(());
     };
     settle_references(attempt, &point)?;
@@ -154,7 +154,7 @@ fn check_deferred(
     if deferred.is_empty() {
         return Ok(());
     }
-    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     for ((side, name), keys) in deferred {
         // The table or the foreign key may have been dropped since.
         let Some(link) = Link::named(&catalog, name) else {
@@ -173,7 +173,7 @@ fn check_unchecked(
     keys: Option<&[GlobalId]>,
     point: &ReadPoint,
 ) -> Result<()> {
-    let (state, ts) = attempt.txn.view(point);
+    let (state, ts) = attempt.txn.snapshot().view(point);
     let (state, deferred) = (
         &Arc::clone(state),
         attempt.txn.references().were_unchecked().clone(),
@@ -190,7 +190,7 @@ fn check_unchecked(
             continue;
         };
         let mut duplicate = None;
-        if attempt.txn.has_loads() {
+        if attempt.txn.writes().has_loads() {
             duplicate = host::block_in_place(|| {
                 shard
                     .read(CoveredBy::KeyChecks)
@@ -214,7 +214,7 @@ fn check_unchecked(
         }
         drop(keys);
         if let Some(key) = duplicate {
-            if !attempt.txn.is_read_committed() {
+            if !attempt.txn.status().is_read_committed() {
                 attempt.txn.read(Read::Key {
                     shard: table.shard,
                     space: space as u32,
@@ -244,7 +244,7 @@ pub fn set_constraints(
     deferred: bool,
     point: &ReadPoint,
 ) -> Result<Output> {
-    if attempt.txn.is_single() {
+    if attempt.txn.status().is_single() {
         let message = "SET CONSTRAINTS can only be used in transaction blocks";
         attempt.messages.notice(Notice::warning(
             SqlState::NO_ACTIVE_SQL_TRANSACTION,
@@ -271,7 +271,7 @@ fn check_key(
     point: &ReadPoint,
 ) -> Result<()> {
     attempt.cancel.check()?;
-    let (state, ts) = attempt.txn.view(point);
+    let (state, ts) = attempt.txn.snapshot().view(point);
     let state = Arc::clone(state);
     let exists = link.exists(&state, key, ts)?;
     if side == Side::Removed {
@@ -323,7 +323,7 @@ fn missing_parent(
     link: &Link<'_>,
     key: &Row,
 ) -> SqlError {
-    if !txn.is_read_committed() && !Bug::FailedReadsUnchecked.is_active() {
+    if !txn.status().is_read_committed() && !Bug::FailedReadsUnchecked.is_active() {
         let (shard, space) = link.key_space();
         txn.read(Read::Key {
             shard,
@@ -356,7 +356,7 @@ fn check_own_removals(
     written: &BTreeMap<Name, FirstUses>,
     point: &ReadPoint,
 ) -> Result<()> {
-    let (state, ts) = attempt.txn.view(point);
+    let (state, ts) = attempt.txn.snapshot().view(point);
     let (state, references) = (Arc::clone(state), attempt.txn.references());
     for (name, removed) in &references.noted().removed {
         let (Some(referenced), Some(link)) =
@@ -391,7 +391,7 @@ fn depend_on(
     point: &ReadPoint,
     since: Timestamp,
 ) {
-    let locks = attempt.held_locks().count() + attempt.txn.claims().len();
+    let locks = attempt.held_locks().count() + attempt.txn.writes().claims().len();
     let txn = &mut *attempt.txn;
     // The table must still have the same keys.
     if let Some(parent) = point.state.catalog().item(link.parent.id) {
@@ -407,19 +407,20 @@ fn depend_on(
             locks < LOCKS_MAX / 4 || locks < LOCKS_MAX && point.state.locks().rows_of(shard) > 0;
         if !use_key(txn, Side::Referenced, link, key, since) && has_room {
             // The key is one of too many to be listed, or ROLLBACK TO may have released its lock.
-            txn.add_claims([claim_of(Side::Referenced, link, key, since)]);
+            txn.writes_mut()
+                .add_claims([claim_of(Side::Referenced, link, key, since)]);
         }
         let keyless = Claim {
             shard,
             target: ClaimTarget::KeylessReference,
         };
-        if !identifies_rows(link.parent) && txn.claims().last() != Some(&keyless) {
-            txn.add_claims([keyless]);
+        if !identifies_rows(link.parent) && txn.writes().claims().last() != Some(&keyless) {
+            txn.writes_mut().add_claims([keyless]);
         }
     } else {
         // Others do not know the foreign key yet, so they do not tell which keys they remove.
         let (shard, space) = link.key_space();
-        if txn.has_loads() {
+        if txn.writes().has_loads() {
             txn.read(Read::Table(shard));
         } else {
             txn.read(Read::Key {
@@ -443,7 +444,8 @@ fn use_key(
     let is_new = txn
         .references_mut()
         .use_key(side, link.constraint(), key, since);
-    txn.add_claims(is_new.then(|| claim_of(side, link, key, since)));
+    txn.writes_mut()
+        .add_claims(is_new.then(|| claim_of(side, link, key, since)));
     is_new
 }
 
@@ -466,7 +468,7 @@ pub fn check_references(
     key: &ForeignKey,
     point: &ReadPoint,
 ) -> Result<()> {
-    let (state, ts) = attempt.txn.view(point);
+    let (state, ts) = attempt.txn.snapshot().view(point);
     let state = Arc::clone(state);
     let link = Link::new(state.catalog(), table, key).ok_or_else(SqlError::conflict)?;
     let shards = [link.child_table.shard, link.parent_table.shard];

@@ -42,7 +42,7 @@ pub(crate) fn refresh(attempt: &mut Attempt<'_>, latest: ReadPoint) -> Result<()
 
 /// Called before each statement.
 pub async fn refresh_if_read_committed(attempt: &mut Attempt<'_>) -> Result<()> {
-    if attempt.txn.is_read_committed() {
+    if attempt.txn.status().is_read_committed() {
         let point = attempt.adapter.read_points.join().await?;
         // After concurrent DDL or a failover the block may have to stay. Its commit decides.
         if let Err(RefreshError::Storage(error)) = move_to(attempt, point) {
@@ -54,10 +54,10 @@ pub async fn refresh_if_read_committed(attempt: &mut Attempt<'_>) -> Result<()> 
 
 fn move_to(attempt: &mut Attempt<'_>, mut new: ReadPoint) -> Result<(), RefreshError> {
     let txn = &mut *attempt.txn;
-    let Some(old) = txn.read_point().filter(|old| old.ts < new.ts) else {
+    let Some(old) = txn.snapshot().read_point().filter(|old| old.ts < new.ts) else {
         return Ok(());
     };
-    if !txn.may_write() && !txn.is_read_committed() {
+    if !txn.may_write() && !txn.status().is_read_committed() {
         return Err(RefreshError::Other);
     }
     let version = old.state.catalog().version;
@@ -69,7 +69,7 @@ fn move_to(attempt: &mut Attempt<'_>, mut new: ReadPoint) -> Result<(), RefreshE
     // A serializable block must see the newer rows of all tables.
     let keeps_catalog = new.state.catalog().version != version
         && txn.depends_on_catalog()
-        && (txn.is_read_committed() || old.state.can_take_all_rows_of(&new.state));
+        && (txn.status().is_read_committed() || old.state.can_take_all_rows_of(&new.state));
     if keeps_catalog {
         // COMMIT plans the block's statements again for the newest catalog.
         new.state = Arc::new(old.state.with_rows_of(&new.state));

@@ -128,7 +128,7 @@ fn unique_violation(
         constraint: Some(constraint.name.clone()),
         ..violated(catalog, item)
     });
-    let copied = txn.copied();
+    let copied = txn.current().copied();
     error.context = copied.and_then(|copied| {
         let stored = state.shard(shard).map(|shard| &**shard);
         copied.locate(stored, space as usize, key)
@@ -148,7 +148,7 @@ pub fn with_domain(adapter: &Adapter, txn: &Transaction, error: SqlError) -> Sql
         return error;
     }
     let state = adapter.env.storage().view();
-    let own = txn.scratch().map(|scratch| scratch.catalog());
+    let own = txn.snapshot().scratch().map(|scratch| scratch.catalog());
     let catalog = own.unwrap_or(state.catalog());
     let Some((domain, rule)) = broken_rule(catalog, &error.message) else {
         return error;

@@ -15,7 +15,7 @@ pub fn set_savepoint(attempt: &mut Attempt<'_>, name: &str) -> Result<Output> {
 
 /// Sets a savepoint in any kind of block.
 pub fn begin_subtransaction(attempt: &mut Attempt<'_>, name: &str) -> Result<()> {
-    if let Some(point) = attempt.txn.read_point().cloned() {
+    if let Some(point) = attempt.txn.snapshot().read_point().cloned() {
         apply_inserts(attempt, &point)?;
     }
     let settings = attempt.context.settings.save();
@@ -38,7 +38,7 @@ pub fn end_subtransaction(attempt: &mut Attempt<'_>, name: &str) -> Result<()> {
     txn.release(at);
     txn.shrink();
     // SET TRANSACTION READ ONLY ends with the savepoint, unlike other SET statements.
-    if txn.is_read_only() != read_only {
+    if txn.status().is_read_only() != read_only {
         store_read_only(attempt.context, txn, read_only)?;
     }
     Ok(())

@@ -39,11 +39,11 @@ pub fn write(
     if updates.is_empty() && !truncate {
         return Ok(());
     }
-    if let Some(pending) = attempt.txn.pending_mut() {
+    if let Some(pending) = attempt.txn.current_mut().pending_mut() {
         pending.add(item, shard, updates);
         return Ok(());
     }
-    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     attempt
         .txn
         .note_references(&catalog, item, &updates, truncate)?;
@@ -65,12 +65,12 @@ pub fn write_unlinked(
     let too_many = updates
         .iter()
         .any(|(_, diff)| diff.unsigned_abs() > ROWS_MAX);
-    let write_bytes = attempt.txn.write_bytes() + bytes;
+    let write_bytes = attempt.txn.writes().bytes() + bytes;
     if too_many || write_bytes > TRANSACTION_BYTES_MAX {
         return Err(transaction_too_large());
     }
     attempt.txn.reserve(attempt.memory, bytes, 0)?;
-    if attempt.txn.is_block() {
+    if attempt.txn.status().is_block() {
         attempt.txn.references_mut().note_keys(item);
     }
     claim(attempt, point, item, &updates, kind);
@@ -88,7 +88,7 @@ pub fn write_unlinked(
     if !is_unapplied && attempt.txn.is_read_back() {
         // Sorted once, for both the scratch state and the commit. Rows with keys keep their order,
         // in which deferred constraints report duplicates.
-        let stored = attempt.txn.view(point).0.shard(shard);
+        let stored = attempt.txn.snapshot().view(point).0.shard(shard);
         if stored.is_some_and(|stored| stored.key_spaces().is_empty()) {
             sort_by_row(&mut updates);
         }
@@ -127,7 +127,10 @@ fn remember_own_keys(
     shard: ShardId,
     updates: &[(Row, Diff)],
 ) {
-    if !txn.may_have_written(shard) || txn.is_read_committed() || txn.reads().has_table(shard) {
+    if !txn.may_have_written(shard)
+        || txn.status().is_read_committed()
+        || txn.reads().has_table(shard)
+    {
         return;
     }
     let committed = txn.committed_shard(point, shard);
@@ -148,7 +151,7 @@ fn remember_own_keys(
 
 /// Applies what was written before the transaction needed a scratch state.
 pub fn show_writes(context: &Context, txn: &mut Transaction, point: &ReadPoint) -> Result<()> {
-    if txn.scratch().is_some() {
+    if txn.snapshot().scratch().is_some() {
         return Ok(());
     }
     apply_writes(context, txn, point)
@@ -156,14 +159,18 @@ pub fn show_writes(context: &Context, txn: &mut Transaction, point: &ReadPoint) 
 
 /// Applies all of the transaction's writes to a scratch state that has none of them.
 pub fn apply_writes(context: &Context, txn: &mut Transaction, point: &ReadPoint) -> Result<()> {
-    if txn.writes().is_empty() {
+    if txn.writes().by_shard().is_empty() {
         return Ok(());
     }
-    let writes = txn.writes().iter().map(|(shard, pending)| Write {
-        shard: *shard,
-        updates: consolidate(pending.updates.clone()),
-        truncate: pending.truncate,
-    });
+    let writes = txn
+        .writes()
+        .by_shard()
+        .iter()
+        .map(|(shard, pending)| Write {
+            shard: *shard,
+            updates: consolidate(pending.updates.clone()),
+            truncate: pending.truncate,
+        });
     let step = Txn {
         writes: writes.collect(),
         ..empty_txn(context)
@@ -179,7 +186,9 @@ pub fn apply_to_scratch(
     step: Txn,
 ) -> Result<()> {
     let applied = txn.apply_to_scratch(point, step)?;
-    applied.map_err(|outcome| rejection::rejection(context, txn, outcome, txn.view(point).0))
+    applied.map_err(|outcome| {
+        rejection::rejection(context, txn, outcome, txn.snapshot().view(point).0)
+    })
 }
 
 /// An empty transaction whose token is valid only for the scratch state.

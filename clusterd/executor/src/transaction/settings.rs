@@ -22,7 +22,7 @@ pub fn set_and_report(
         check_becomes(attempt, name, value)?;
     }
     // SET LOCAL has no effect here: the transaction ends with the statement.
-    if local && attempt.txn.is_single() {
+    if local && attempt.txn.status().is_single() {
         return attempt.context.settings.check(name, value).map(drop);
     }
     attempt.context.settings.set(name, value, local)?;

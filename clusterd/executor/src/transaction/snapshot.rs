@@ -21,11 +21,11 @@ const OWN_COMMITS_WITHIN: Duration = Duration::from_secs(2);
 
 /// The transaction's read point, which the first statement requests.
 pub async fn statement_read_point(attempt: &mut Attempt<'_>) -> Result<ReadPoint> {
-    if let Some(point) = attempt.txn.read_point() {
+    if let Some(point) = attempt.txn.snapshot().read_point() {
         return Ok(point.clone());
     }
     // The other statements of a round may not accept a stale read.
-    let mut point = if attempt.txn.is_in_round() {
+    let mut point = if attempt.txn.current().is_in_round() {
         attempt.adapter.read_points.join().await?
     } else {
         new_point(attempt.adapter, attempt.context, attempt.messages).await?
@@ -34,7 +34,7 @@ pub async fn statement_read_point(attempt: &mut Attempt<'_>) -> Result<ReadPoint
         own_commits(attempt).await?;
         confirm_rights(attempt).await?;
         let is_stale = attempt.context.settings.stale_reads() == StaleReads::Always;
-        point = if attempt.txn.is_behind() && is_stale {
+        point = if attempt.txn.current().is_behind() && is_stale {
             recent_state(attempt.adapter).await
         } else {
             latest_state(attempt.adapter)
@@ -106,7 +106,7 @@ pub(crate) async fn planning_point(
     if needs_read_point(statement) {
         refresh_if_read_committed(attempt).await?;
     }
-    match attempt.txn.read_point() {
+    match attempt.txn.snapshot().read_point() {
         Some(point) => Ok(point.clone()),
         None if !needs_read_point(statement) || Bug::PlansWithStaleCatalog.is_active() => {
             Ok(latest_state(attempt.adapter))
@@ -118,9 +118,9 @@ pub(crate) async fn planning_point(
 /// A read point requested after the statement arrived, for planning: that of the transaction,
 /// or a new one that is not kept.
 pub async fn barrier_point(attempt: &mut Attempt<'_>) -> Result<ReadPoint> {
-    match attempt.txn.read_point() {
+    match attempt.txn.snapshot().read_point() {
         Some(point) => Ok(point.clone()),
-        None if attempt.txn.block() == TransactionBlock::Explicit => {
+        None if attempt.txn.status().block() == TransactionBlock::Explicit => {
             statement_read_point(attempt).await
         }
         None => new_point(attempt.adapter, attempt.context, attempt.messages).await,
@@ -129,7 +129,7 @@ pub async fn barrier_point(attempt: &mut Attempt<'_>) -> Result<ReadPoint> {
 
 /// The transaction's read point. If there is none, the latest state of this node.
 pub fn known_point(adapter: &Adapter, txn: &Transaction) -> ReadPoint {
-    match txn.read_point() {
+    match txn.snapshot().read_point() {
         Some(point) => point.clone(),
         None => latest_state(adapter),
     }
@@ -142,11 +142,12 @@ pub fn local_read_point(attempt: &mut Attempt<'_>) -> ReadPoint {
 }
 
 pub fn fix_read_point(attempt: &mut Attempt<'_>, point: ReadPoint) {
-    if attempt.txn.is_block() {
+    if attempt.txn.status().is_block() {
         attempt.adapter.leases.open(attempt.key().number, point.ts);
         attempt
             .txn
+            .status_mut()
             .set_read_committed(attempt.context.settings.read_committed());
     }
-    attempt.txn.set_read_point(point);
+    attempt.txn.snapshot_mut().set_read_point(point);
 }

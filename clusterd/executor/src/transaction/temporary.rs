@@ -17,16 +17,16 @@ use std::sync::Arc;
 /// never have to leave the transaction.
 pub fn empty_temporary_tables(attempt: &mut Attempt<'_>) -> Result<()> {
     let point = known_point(attempt.adapter, attempt.txn);
-    let created = created_with(attempt.txn.catalog_ops(), OnCommit::DeleteRows);
+    let created = created_with(attempt.txn.catalog_changes().ops(), OnCommit::DeleteRows);
     let tables = changed_by_commit(attempt, OnCommit::DeleteRows);
     for table in tables.iter().chain(&created) {
         let shard = table.shard();
         let Some((shard, writes)) =
-            shard.and_then(|shard| Some((shard, attempt.txn.remove_writes(shard)?)))
+            shard.and_then(|shard| Some((shard, attempt.txn.writes_mut().remove(shard)?)))
         else {
             continue;
         };
-        let catalog = attempt.txn.view(&point).0.catalog();
+        let catalog = attempt.txn.snapshot().view(&point).0.catalog();
         let keeps_rows = |id: GlobalId| tables.iter().all(|emptied| emptied.id != id);
         if (catalog.rules.references_to(table.id)).any(|(from, _)| keeps_rows(from)) {
             return Err(SqlError::unsupported(
@@ -49,7 +49,7 @@ pub fn empty_temporary_tables(attempt: &mut Attempt<'_>) -> Result<()> {
 
 /// ON COMMIT DROP. Outside of a block no such table is created.
 pub(crate) fn drop_temporary_tables(attempt: &mut Attempt<'_>) -> Result<()> {
-    if attempt.txn.is_single() || attempt.txn.catalog_ops().is_empty() {
+    if attempt.txn.status().is_single() || attempt.txn.catalog_changes().ops().is_empty() {
         return Ok(());
     }
     let tables = changed_by_commit(attempt, OnCommit::Drop);
@@ -58,7 +58,7 @@ pub(crate) fn drop_temporary_tables(attempt: &mut Attempt<'_>) -> Result<()> {
     }
     let point = known_point(attempt.adapter, attempt.txn);
     let tables = tables.iter().map(|table| table.id).collect();
-    let dropped = with_dependents(attempt.txn.view(&point).0.catalog(), tables);
+    let dropped = with_dependents(attempt.txn.snapshot().view(&point).0.catalog(), tables);
     add_ops(attempt, vec![CatalogOp::DropItems(dropped)], &point, |_| {
         false
     })?;
@@ -69,7 +69,7 @@ pub(crate) fn drop_temporary_tables(attempt: &mut Attempt<'_>) -> Result<()> {
 /// The session's temporary tables whose ON COMMIT action is `wanted`.
 fn changed_by_commit(attempt: &Attempt<'_>, wanted: OnCommit) -> Vec<Arc<Item>> {
     let point = known_point(attempt.adapter, attempt.txn);
-    let catalog = attempt.txn.view(&point).0.catalog();
+    let catalog = attempt.txn.snapshot().view(&point).0.catalog();
     if catalog.temporary.is_empty() {
         return vec![];
     }

@@ -49,14 +49,14 @@ pub(super) fn surely_fit(
 ) -> bool {
     let at_most = write_bytes as u64 * ROW_OVERHEAD_BYTES.div_ceil(ROW_BYTES as u64);
     (point.state.catalog().level.has(Feature::Parts)
-        || txn.view(point).0.stored_bytes() + at_most <= STORED_BYTES_MAX)
+        || txn.snapshot().view(point).0.stored_bytes() + at_most <= STORED_BYTES_MAX)
         && updates.iter().all(|(_, diff)| *diff == 1)
 }
 
 /// Whether new rows of this table, which [`surely_fit`], may be left out of the scratch state.
 pub(super) fn may_wait(txn: &Transaction, point: &ReadPoint, item: &Item, shard: ShardId) -> bool {
-    let (state, _) = txn.view(point);
-    txn.is_block()
+    let (state, _) = txn.snapshot().view(point);
+    txn.status().is_block()
         && !txn.savepoints().are_open()
         && (state.shard(shard)).is_some_and(|shard| shard.key_spaces().is_empty())
         && state.catalog().rules.foreign_keys(item.id).next().is_none()
@@ -67,6 +67,7 @@ pub fn apply_inserts(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<()>
     let (context, txn, cancel) = (&*attempt.context, &mut *attempt.txn, attempt.cancel);
     let waiting = txn
         .writes()
+        .by_shard()
         .iter()
         .filter(|(_, writes)| writes.unapplied > 0);
     let waiting: Vec<_> = waiting
@@ -74,7 +75,7 @@ pub fn apply_inserts(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<()>
         .collect();
     for (shard, rows) in waiting {
         let mut apply = || -> Result<()> {
-            while let Some(updates) = txn.next_unapplied(shard) {
+            while let Some(updates) = txn.writes_mut().next_unapplied(shard) {
                 let write = Write {
                     shard,
                     updates,

@@ -26,7 +26,7 @@ pub async fn run_cached(session: &mut Session, sql: &str) -> Option<Result<Outpu
     if let Some(prepared) = session.controls().get(sql) {
         return Some(run::run(session, prepared, &Params::default()).await);
     }
-    if session.txn().has_failed() {
+    if session.txn().status().has_failed() {
         return None;
     }
     let lifted = plan_cache::lift(sql)?;

@@ -24,10 +24,10 @@ use session::transaction::{Transaction, TransactionBlock};
 
 /// Commits the implicit transaction, if there is one.
 pub async fn finish_pipeline(session: &mut Session) -> Result<()> {
-    if session.txn().block() != TransactionBlock::Implicit {
+    if session.txn().status().block() != TransactionBlock::Implicit {
         return Ok(());
     }
-    let failed = session.txn().has_failed();
+    let failed = session.txn().status().has_failed();
     let done = if failed {
         Ok(())
     } else {
@@ -50,10 +50,10 @@ pub(crate) async fn commit_or_error(session: &mut Session) -> Result<()> {
 
 pub(crate) async fn commit_block(session: &mut Session, chain: bool) -> Result<Output> {
     check_begun(&mut session.attempt(), "COMMIT", chain)?;
-    if session.txn().is_single() {
+    if session.txn().status().is_single() {
         return Ok(Output::Complete("COMMIT".to_owned()));
     }
-    if session.txn().has_failed() {
+    if session.txn().status().has_failed() {
         return rollback_block(session, chain);
     }
     let next = chain.then(|| modes(session.context(), session.txn()));
@@ -67,7 +67,7 @@ pub(crate) async fn commit_block(session: &mut Session, chain: bool) -> Result<O
 /// Proposes the transaction's effects to the log. Without effects there is nothing to commit.
 pub(crate) async fn commit(session: &mut Session) -> Result<(), Failure> {
     let mut attempt = session.attempt();
-    if attempt.txn.is_block() {
+    if attempt.txn.status().is_block() {
         attempt.txn.end_savepoints();
     }
     if attempt.txn.has_effects() {
@@ -79,8 +79,8 @@ pub(crate) async fn commit(session: &mut Session) -> Result<(), Failure> {
     settle_deferred(&mut attempt)?;
     notice_changed_rights(&mut attempt);
     let txn = &*attempt.txn;
-    let is_single = txn.is_single();
-    if is_single && txn.history().count() == 0
+    let is_single = txn.status().is_single();
+    if is_single && txn.catalog_changes().history().count() == 0
         || !txn.depends_on_catalog() && txn.reads().repeatable_count() == 0
     {
         return send_transaction(&mut attempt).await;
@@ -99,7 +99,7 @@ pub(crate) async fn commit(session: &mut Session) -> Result<(), Failure> {
 }
 
 async fn commit_without_effects(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
-    if attempt.txn.has_older_catalog() {
+    if attempt.txn.snapshot().has_older_catalog() {
         Box::pin(plan_again(attempt)).await?;
     }
     if !attempt.txn.notifications().is_empty() {
@@ -190,7 +190,7 @@ impl Retryable for &mut RevalidatingCommit {
 /// of no use.
 fn outdated_table(attempt: &Attempt<'_>) -> Option<ShardId> {
     let (point, latest) = (
-        attempt.txn.read_point()?,
+        attempt.txn.snapshot().read_point()?,
         attempt.adapter.env.storage().view(),
     );
     let outdated = attempt.txn.reads().outdated_queries(point, &latest);

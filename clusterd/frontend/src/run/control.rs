@@ -133,7 +133,7 @@ fn set_variable(
     value: &SetValue,
     local: bool,
 ) -> Result<Output> {
-    if local && attempt.txn.is_single() {
+    if local && attempt.txn.status().is_single() {
         attempt.messages.notice(Notice::warning(
             SqlState::NO_ACTIVE_SQL_TRANSACTION,
             "SET LOCAL can only be used in transaction blocks",
@@ -326,7 +326,7 @@ pub(crate) async fn run_notify(
         channel.to_owned(),
         payload.to_owned(),
     )?;
-    if session.txn().is_single() {
+    if session.txn().status().is_single() {
         crate::run::commit::commit(session).await?;
     }
     Ok(Output::Complete("NOTIFY".to_owned()))

@@ -59,7 +59,7 @@ fn begin_copy(
     mut plan: CopyFromPlan,
     point: &ReadPoint,
 ) -> Result<CopyIn> {
-    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     let item = catalog.item(plan.table).ok_or_else(SqlError::conflict)?;
     if !matches!(item.kind, ItemKind::Table(_)) {
         let message = format!("cannot copy to \"{}\": it is not a table", item.name);
@@ -139,7 +139,7 @@ fn begin_copy(
 /// Whether the transaction has created or truncated the table.
 fn is_fresh(txn: &Transaction, item: &Item, point: &ReadPoint) -> bool {
     item.shard().is_some_and(|shard| {
-        let writes = txn.writes().get(&shard);
+        let writes = txn.writes().by_shard().get(&shard);
         point.state.shard(shard).is_none() || writes.is_some_and(|writes| writes.truncate)
     })
 }
@@ -199,10 +199,10 @@ pub(crate) async fn finish_copy(session: &mut Session, mut copy: CopyIn) -> Resu
         None => insert_copied(&mut session.attempt(), copy).await?,
     };
     settle_references(&mut session.attempt(), &point)?;
-    if session.txn().is_single() {
+    if session.txn().status().is_single() {
         commit_or_error(session).await?;
     }
-    session.txn_mut().set_copied(None);
+    session.txn_mut().current_mut().set_copied(None);
     Ok(count)
 }
 
@@ -220,6 +220,7 @@ async fn insert_copied(attempt: &mut Attempt<'_>, copy: CopyIn) -> Result<u64> {
     let count = rows.len() as u64;
     attempt
         .txn
+        .current_mut()
         .set_copied(CopiedKeys::of(&rows, origins, table));
     let updates = rows.into_iter().map(|row| (row.row, 1)).collect();
     scratch::write(
@@ -287,7 +288,7 @@ pub(crate) async fn copy_to(
     let columns = desc.arity();
     let names = attempt
         .context
-        .names_for(&desc, attempt.txn.view(point).0.catalog());
+        .names_for(&desc, attempt.txn.snapshot().view(point).0.catalog());
     attempt.txn.read_catalog_if(names.is_some());
     let mut options = plan.options.clone();
     complete_options(attempt, &mut options);

@@ -25,7 +25,7 @@ pub(crate) async fn declare(
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
-    if attempt.txn.is_single() && !declare.hold {
+    if attempt.txn.status().is_single() && !declare.hold {
         return Err(SqlError::new(
             SqlState::NO_ACTIVE_SQL_TRANSACTION,
             "DECLARE CURSOR can only be used in transaction blocks",
@@ -76,7 +76,7 @@ pub(crate) async fn declare(
             let mut rows = select_set(attempt, &select, &params, point, "FETCH").await?;
             rows.names = attempt
                 .context
-                .names_for(&rows.desc, attempt.txn.view(point).0.catalog());
+                .names_for(&rows.desc, attempt.txn.snapshot().view(point).0.catalog());
             attempt.txn.read_catalog_if(rows.names.is_some());
             if declare.scroll == Some(true) {
                 Source::Scroll(Scroll::new(rows, attempt.cancel, attempt.memory)?)
@@ -92,7 +92,7 @@ pub(crate) async fn declare(
     };
     let cursor = Cursor {
         hold: declare.hold,
-        kept: attempt.txn.is_single(),
+        kept: attempt.txn.status().is_single(),
         savepoints: attempt.txn.savepoints().count(),
         broken: false,
         never_scrolls: declare.scroll == Some(false),

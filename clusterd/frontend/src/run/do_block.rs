@@ -101,7 +101,7 @@ pub(crate) fn run_do<'s>(session: &'s mut Session, block: &'s PlpgsqlBlock) -> R
     Box::pin(async move {
         let limit = session.context().settings.statement_timeout();
         let deadline = limit.map(|limit| session.adapter().host.clock.now() + limit);
-        if session.txn().block() == Transaction::Auto {
+        if session.txn().status().block() == Transaction::Auto {
             retry::run_alone(session, block, deadline).await?;
         } else {
             run_outermost(session, block, &mut Frame::default(), deadline).await?;
@@ -116,7 +116,7 @@ async fn run_outermost(
     frame: &mut Frame,
     deadline: Option<Instant>,
 ) -> Result<()> {
-    session.txn_mut().mark_as_script();
+    session.txn_mut().status_mut().mark_as_script();
     let _running = session.cancel().running_until(deadline);
     match run_block(session, block, frame).await? {
         Flow::Leave { .. } => Err(no_loop()),
@@ -326,7 +326,7 @@ async fn run_statement_with(
             "Transactions, COPY and SUBSCRIBE are statements of their own.",
         ));
     }
-    session.txn().accepts(&parsed.statement)?;
+    session.txn().status().accepts(&parsed.statement)?;
     let (bytes, mut memory) = (values.iter().map(|(row, _)| row.byte_len()), None);
     // The values are copies of the variables.
     session
@@ -337,7 +337,7 @@ async fn run_statement_with(
         let (Some(expression), Some(desc), Some(ts)) = (
             &cached.expression,
             &cached.prepared.desc,
-            session.txn().ts(),
+            session.txn().snapshot().ts(),
         ) else {
             return run::run_nested(session, Arc::clone(&cached.prepared), &Params::from(values))
                 .await;

@@ -54,12 +54,12 @@ pub(super) async fn execute(
     if !only_inserts(&current) {
         apply_inserts(attempt, &point)?;
     }
-    if attempt.txn.is_block() {
+    if attempt.txn.status().is_block() {
         attempt.begin();
     }
     attempt.txn.read_catalog_if(current.reads_catalog);
     if !params.names.is_empty() {
-        attempt.txn.history_mut().give_up();
+        attempt.txn.catalog_changes_mut().history_mut().give_up();
     }
     let params = &*named_params(attempt.context, attempt.txn, params, &point)?;
     let is_retyped =
@@ -77,7 +77,7 @@ pub(super) async fn execute(
     let params = &*params;
     if let Compiled::Dml(dml) = &current.compiled
         && dml.links
-        && attempt.txn.is_in_round()
+        && attempt.txn.current().is_in_round()
     {
         // A foreign key was created after the statement had joined.
         return Err(Failure::LeavesRound(ContentionKey::CATALOG));
@@ -104,7 +104,8 @@ pub(super) async fn execute(
                     }
                     // This node cannot catch up now, and the CLUSTER has compacted the read point.
                     Err(Failure::SnapshotTooOld(error))
-                        if attempt.txn.is_behind() && attempt.context.settings.relaxed_reads() =>
+                        if attempt.txn.current().is_behind()
+                            && attempt.context.settings.relaxed_reads() =>
                     {
                         Box::pin(query::select_without_cluster(
                             attempt, &current, params, &point, error,
@@ -143,17 +144,17 @@ pub(super) async fn execute(
         }
     })?;
 
-    if !matches!(current.compiled, Compiled::Plan(_)) && !attempt.txn.is_in_round() {
+    if !matches!(current.compiled, Compiled::Plan(_)) && !attempt.txn.current().is_in_round() {
         // A statement that never awaits has not noticed a cancellation or timeout. It can still
         // be ended: nothing is committed yet.
         attempt.cancel.check()?;
     }
     if let Output::Rows(rows) = &mut output {
-        let catalog = Arc::clone(attempt.txn.view(&point).0.catalog());
+        let catalog = Arc::clone(attempt.txn.snapshot().view(&point).0.catalog());
         rows.names = attempt.context.names_for(&rows.desc, &catalog);
         attempt.txn.read_catalog_if(rows.names.is_some());
     }
-    if attempt.txn.is_block() {
+    if attempt.txn.status().is_block() {
         attempt.keep();
         remember_step(attempt, &current, params, &point, &output, notices);
         let has_waited_for_tables = matches!(current.compiled.plan(), Some(Plan::Ddl(_)))
@@ -163,7 +164,7 @@ pub(super) async fn execute(
             let _ = Box::pin(advance(attempt)).await;
         }
     } else if matches!(current.compiled.plan(), Some(Plan::Ddl(DdlPlan::Alter(_))))
-        && attempt.txn.scratch().is_some()
+        && attempt.txn.snapshot().scratch().is_some()
     {
         // The ALTER has checked or rewritten rows. Beside frequent other DDL, it would repeat that
         // for ever.
@@ -240,7 +241,7 @@ async fn recent_point(
     prepared: &Arc<Prepared>,
     point: ReadPoint,
 ) -> Result<ReadPoint, Failure> {
-    if attempt.txn.is_in_round() {
+    if attempt.txn.current().is_in_round() {
         // The statements of a round share its read point.
         return Err(Failure::LeavesRound(ContentionKey::CATALOG));
     }
@@ -264,7 +265,7 @@ async fn recent_point(
         // Other DDL reads no rows.
         Some(_) => return Ok(point),
     }
-    let catalog = Arc::clone(attempt.txn.view(&point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.snapshot().view(&point).0.catalog());
     let is_explained = matches!(
         current.compiled.plan(),
         Some(Plan::Query(QueryPlan::Explain(_)))

@@ -150,7 +150,7 @@ fn explain_conflict(
     conflict: &ConflictPlan,
     point: &ReadPoint,
 ) -> Result<String> {
-    let (state, _) = attempt.txn.view(point);
+    let (state, _) = attempt.txn.snapshot().view(point);
     let keys = match state.catalog().item(table).map(|item| &item.kind) {
         Some(ItemKind::Table(table)) => table.keys.as_slice(),
         _ => &[],
@@ -287,7 +287,7 @@ async fn explain_timestamp(
 }
 
 fn how_determined(point: &ReadPoint, txn: &Transaction) -> &'static str {
-    match (!point.is_confirmed(), txn.block()) {
+    match (!point.is_confirmed(), txn.status().block()) {
         (true, TransactionBlock::Auto) => "newest local state, no read point",
         (false, TransactionBlock::Auto) => "read point: ReadIndex at ENV's leader",
         (true, TransactionBlock::Implicit | TransactionBlock::Explicit) => {

@@ -21,7 +21,7 @@ pub fn bind(
     formats: Vec<i16>,
 ) -> Result<()> {
     let prepared = session.statements().get(statement)?;
-    session.txn().accepts(&prepared.source.statement)?;
+    session.txn().status().accepts(&prepared.source.statement)?;
     if values.len() != prepared.param_types.len() {
         return Err(SqlError::new(
             SqlState::PROTOCOL_VIOLATION,

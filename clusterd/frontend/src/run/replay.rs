@@ -73,11 +73,13 @@ pub(crate) fn remember_step(
     output: &Output,
     notices: usize,
 ) {
-    if !attempt.txn.history().is_complete() || monitors_activity(&prepared.compiled) {
+    if !attempt.txn.catalog_changes().history().is_complete()
+        || monitors_activity(&prepared.compiled)
+    {
         return;
     }
-    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
-    let locked = attempt.txn.history().locked_rows_hash();
+    let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
+    let locked = attempt.txn.catalog_changes().history().locked_rows_hash();
     let answer = match (locked, locks_of(&prepared.compiled), output) {
         (Some(hash), Some(_), Output::Rows(rows)) if rows.names.is_none() => {
             let params = params.clone();
@@ -85,16 +87,24 @@ pub(crate) fn remember_step(
         }
         (_, _, _) => answer_of(attempt, prepared, params, &catalog, output, notices),
     };
-    let ops = attempt.txn.catalog_ops().len();
-    attempt.txn.history_mut().end_statement(ops);
+    let ops = attempt.txn.catalog_changes().ops().len();
+    attempt
+        .txn
+        .catalog_changes_mut()
+        .history_mut()
+        .end_statement(ops);
     match answer {
-        Some(answer) => attempt.txn.history_mut().push(Step::Planned(PlannedStep {
-            prepared: Arc::clone(prepared),
-            catalog,
-            settings: attempt.context.settings.save(),
-            answer,
-        })),
-        None => attempt.txn.history_mut().give_up(),
+        Some(answer) => attempt
+            .txn
+            .catalog_changes_mut()
+            .history_mut()
+            .push(Step::Planned(PlannedStep {
+                prepared: Arc::clone(prepared),
+                catalog,
+                settings: attempt.context.settings.save(),
+                answer,
+            })),
+        None => attempt.txn.catalog_changes_mut().history_mut().give_up(),
     }
 }
 
@@ -122,7 +132,7 @@ pub(crate) fn remember_failure(
             Ok(current) => current,
             Err(error) => return remember_refusal(attempt, &prepared.source, &error),
         };
-        let catalog = Arc::clone(attempt.txn.view(&point).0.catalog());
+        let catalog = Arc::clone(attempt.txn.snapshot().view(&point).0.catalog());
         let used = uses(&current.compiled, &catalog);
         (current, catalog, used)
     };
@@ -130,16 +140,20 @@ pub(crate) fn remember_failure(
         Some(used) => {
             used.iter()
                 .for_each(|(id, _)| attempt.txn.rely_on(&point, *id));
-            attempt.txn.history_mut().push(Step::Planned(PlannedStep {
-                prepared: current,
-                catalog,
-                settings: attempt.context.settings.save(),
-                answer: Answer::OfRows,
-            }));
+            attempt
+                .txn
+                .catalog_changes_mut()
+                .history_mut()
+                .push(Step::Planned(PlannedStep {
+                    prepared: current,
+                    catalog,
+                    settings: attempt.context.settings.save(),
+                    answer: Answer::OfRows,
+                }));
         }
         None => {
             attempt.txn.read(Read::Catalog);
-            attempt.txn.history_mut().give_up();
+            attempt.txn.catalog_changes_mut().history_mut().give_up();
         }
     }
 }
@@ -151,7 +165,7 @@ fn is_first_alter_refused_for_rows(
 ) -> bool {
     let classes = [SqlState::DATA_EXCEPTION, SqlState::CHECK_VIOLATION.class()];
     matches!(prepared.compiled.plan(), Some(Plan::Ddl(DdlPlan::Alter(_))))
-        && attempt.txn.history().earlier_ops() == 0
+        && attempt.txn.catalog_changes().history().earlier_ops() == 0
         && failure
             .error()
             .is_some_and(|error| classes.contains(&error.sqlstate.class()))
@@ -197,7 +211,10 @@ fn answer_of(
             Some(Answer::Changed {
                 tag,
                 notices: attempt.messages.notices_since(notices),
-                ops: attempt.txn.ops_since(attempt.txn.history().earlier_ops()),
+                ops: attempt
+                    .txn
+                    .catalog_changes()
+                    .ops_since(attempt.txn.catalog_changes().history().earlier_ops()),
             })
         }
         // Object names in these rows are looked up only when the rows are sent.
@@ -227,8 +244,8 @@ pub(super) async fn plan_again(attempt: &mut Attempt<'_>) -> Result<(), Failure>
 /// If any rights have changed since a block's read point, has the block planned again instead of
 /// rejected. That checks the rights which it needs.
 pub(super) fn notice_changed_rights(attempt: &mut Attempt<'_>) {
-    if attempt.txn.is_block()
-        && attempt.txn.history().is_complete()
+    if attempt.txn.status().is_block()
+        && attempt.txn.catalog_changes().history().is_complete()
         && let Some(rights) = rights_check(attempt.context, attempt.txn)
         && attempt.adapter.env.storage().view().check(&rights).is_err()
     {
@@ -245,6 +262,7 @@ pub(super) fn notice_changed_rights(attempt: &mut Attempt<'_>) {
 pub(super) async fn follow_altered_tables(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
     let txn = &*attempt.txn;
     let Some(old) = txn
+        .snapshot()
         .read_point()
         .filter(|_| txn.depends_on_catalog() && txn.can_change_catalog())
         .cloned()
@@ -253,7 +271,7 @@ pub(super) async fn follow_altered_tables(attempt: &mut Attempt<'_>) -> Result<(
     };
     let new = latest_state(attempt.adapter);
     let keeps_catalog = check_definitions(&old, &new.state, attempt.held_locks().tables()).is_ok()
-        && (txn.is_read_committed() || old.state.can_take_all_rows_of(&new.state));
+        && (txn.status().is_read_committed() || old.state.can_take_all_rows_of(&new.state));
     if keeps_catalog
         || !keeps_definitions(txn, new.state.catalog())
         || txn
@@ -271,13 +289,14 @@ pub(super) async fn follow_altered_tables(attempt: &mut Attempt<'_>) -> Result<(
 }
 
 async fn plan_at(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<(), Failure> {
-    let mut history = std::mem::take(attempt.txn.history_mut());
+    let mut history = std::mem::take(attempt.txn.catalog_changes_mut().history_mut());
     if !history.is_complete() {
         return Err(Failure::Conflict(ReadConflict::CATALOG));
     }
     let old = Arc::clone(
         attempt
             .txn
+            .snapshot()
             .view(&known_point(attempt.adapter, attempt.txn))
             .0
             .catalog(),
@@ -333,7 +352,7 @@ async fn plan_at(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<(), Fai
     }
     let catalogs = Catalogs {
         old: &old,
-        new: attempt.txn.view(point).0.catalog(),
+        new: attempt.txn.snapshot().view(point).0.catalog(),
         ids: &made.ids,
     };
     if !tables.into_iter().all(|table| catalogs.keep_rows_of(table)) {
@@ -351,6 +370,7 @@ async fn plan_at(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<(), Fai
     attempt.numbers_mut().renumber(&made.ids);
     attempt
         .txn
+        .catalog_changes_mut()
         .note_planned_again(point.state.catalog().version, history);
     Ok(())
 }
@@ -412,7 +432,7 @@ async fn step_again(
     }
     let planner = prepare::preparer(attempt);
     planner.check_transaction(&again.compiled, &[], point, AuthorizationPhase::Commit)?;
-    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     if old.policies.changed_in(&again.policies, &catalog).is_some() {
         return Ok(false);
     }
@@ -453,8 +473,11 @@ async fn step_again(
                 return Ok(false);
             }
             let count = attempt.messages.notice_count();
-            let first = attempt.txn.catalog_ops().len();
-            attempt.txn.set_replaying(Some(ops.clone()));
+            let first = attempt.txn.catalog_changes().ops().len();
+            attempt
+                .txn
+                .catalog_changes_mut()
+                .set_replaying(Some(ops.clone()));
             let output = match &**plan {
                 Plan::Ddl(plan) => replay_ddl(attempt, plan, point).await,
                 Plan::NoOp { tag, notices } => Ok(no_op(attempt.messages, tag, notices)),
@@ -462,13 +485,13 @@ async fn step_again(
                     Err(SqlError::internal("a statement was taken for DDL").into())
                 }
             };
-            attempt.txn.set_replaying(None);
+            attempt.txn.catalog_changes_mut().set_replaying(None);
             let output = output?;
-            let before = std::mem::replace(ops, attempt.txn.ops_since(first));
+            let before = std::mem::replace(ops, attempt.txn.catalog_changes().ops_since(first));
             let same = matches!(output, Output::Complete(now) if now == *tag)
                 && attempt.messages.notices_since(count) == *notices;
             // An ALTER has checked the rows of the tables as they were.
-            let now = attempt.txn.view(point).0.catalog();
+            let now = attempt.txn.snapshot().view(point).0.catalog();
             let altered = altered_by(&old.compiled, &step.catalog);
             let same = same && made.renumber(altered) == altered_by(&again.compiled, now);
             same && made.follow(&before, ops)
@@ -477,11 +500,11 @@ async fn step_again(
     // Rows are not computed or checked again. Other DDL only stores the calls.
     let uses_rows = !altered_by(&old.compiled, &step.catalog).is_empty()
         || uses(&old.compiled, &step.catalog).is_some();
-    let now = attempt.txn.view(point).0.catalog();
+    let now = attempt.txn.snapshot().view(point).0.catalog();
     let same = same && (!uses_rows || calls_same_functions(&old.source.text, &step.catalog, now));
     // If the catalog changes once more, the next comparison is with this plan.
     step.prepared = Arc::new(again);
-    step.catalog = Arc::clone(attempt.txn.view(point).0.catalog());
+    step.catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     Ok(same)
 }
 

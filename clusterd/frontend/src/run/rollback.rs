@@ -11,20 +11,20 @@ use syntax::ast::ONE_PHASE;
 
 /// Rolls back the implicit transaction, if there is one.
 pub(crate) fn abandon_pipeline(session: &mut Session) {
-    if session.txn().block() == TransactionBlock::Implicit {
+    if session.txn().status().block() == TransactionBlock::Implicit {
         session.end_block(false);
     }
 }
 
 pub(crate) fn rollback_block(session: &mut Session, chain: bool) -> Result<Output> {
     check_begun(&mut session.attempt(), "ROLLBACK", chain)?;
-    if session.txn().is_block() {
+    if session.txn().status().is_block() {
         // Savepoints are undone first, and with them READ ONLY.
         let read_only = session
             .txn()
             .savepoints()
-            .began_read_only(session.txn().is_read_only());
-        session.txn_mut().set_read_only(read_only);
+            .began_read_only(session.txn().status().is_read_only());
+        session.txn_mut().status_mut().set_read_only(read_only);
         let next = chain.then(|| modes(session.context(), session.txn()));
         session.end_block(false);
         begin_chained(&mut session.attempt(), next)?;
@@ -34,10 +34,10 @@ pub(crate) fn rollback_block(session: &mut Session, chain: bool) -> Result<Outpu
 
 /// PREPARE TRANSACTION ends the block in any case, as in PostgreSQL without two-phase commit.
 pub(crate) fn prepare_transaction(session: &mut Session) -> Result<Output> {
-    if session.txn().has_failed() {
+    if session.txn().status().has_failed() {
         return rollback_block(session, false);
     }
-    if session.txn().block() == TransactionBlock::Explicit {
+    if session.txn().status().block() == TransactionBlock::Explicit {
         session.end_block(false);
     }
     Err(SqlError::unsupported("PREPARE TRANSACTION", ONE_PHASE))
@@ -61,5 +61,5 @@ pub(crate) fn undo_subtransaction(session: &mut Session, name: &str) -> Result<(
     session.portals_mut().close_since(number);
     session.cursors_mut().close_since(number);
     locks::roll_back(&mut session.attempt(), number);
-    session.txn_mut().rebase_restored()
+    session.txn_mut().snapshot_mut().rebase_restored()
 }

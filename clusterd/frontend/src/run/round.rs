@@ -55,7 +55,10 @@ async fn take_part(
     let shared = round.statements > 1 || round.turn.has_next();
     let empty = Transaction::new(TransactionBlock::Auto, false);
     *session.txn_mut() = std::mem::replace(&mut round.txn, empty);
-    session.txn_mut().set_queued(Queued::InRound { shared });
+    session
+        .txn_mut()
+        .current_mut()
+        .set_queued(Queued::InRound { shared });
     let done = run::attempt(session, prepared, params, false).await;
     let mut fate = round.fate.subscribe();
     // From here on other sessions may commit its writes, so it can no longer be cancelled.
@@ -99,7 +102,7 @@ async fn commit_round(session: &mut Session, round: Box<Round>) {
         fate,
         turn,
     } = *round;
-    let read_at = txn.ts().unwrap_or_default();
+    let read_at = txn.snapshot().ts().unwrap_or_default();
     *session.txn_mut() = txn;
     fate.send_replace(RoundStatus::Sent);
     let committed = if session.txn().has_effects() {

@@ -49,7 +49,7 @@ pub(crate) async fn run_with_retries(
 ) -> Result<Output> {
     session.begin_statement();
     let statement = Statement {
-        is_blind: session.txn().is_single()
+        is_blind: session.txn().status().is_single()
             && prepared.is_blind_insert()
             && params.names.is_empty(),
         prepared,
@@ -78,12 +78,15 @@ impl Retryable for Statement<'_> {
             if std::mem::take(&mut self.needs_later_numbers) {
                 forget_overtaken_numbers(&mut session.attempt()).await;
             }
-            session.txn_mut().set_behind(self.is_behind);
-            session.txn_mut().set_queued(if self.has_priority {
-                Queued::Alone
-            } else {
-                Queued::No
-            });
+            session.txn_mut().current_mut().set_behind(self.is_behind);
+            session
+                .txn_mut()
+                .current_mut()
+                .set_queued(if self.has_priority {
+                    Queued::Alone
+                } else {
+                    Queued::No
+                });
         }
         match round {
             Some(place) => {
@@ -96,7 +99,7 @@ impl Retryable for Statement<'_> {
     }
 
     fn discard(&mut self, session: &mut Session, failure: Failure) -> Result<Retry> {
-        let is_single = session.txn().is_single();
+        let is_single = session.txn().status().is_single();
         let retry = match failure {
             Failure::Locking(why) => {
                 self.has_priority = false;

@@ -38,7 +38,10 @@ pub(super) async fn lock_relations(
         (Compiled::Select(select), _) if !select.effects.is_empty() && point.is_confirmed() => {
             (None, None)
         }
-        (_, _) if attempt.txn.is_in_round() || attempt.txn.is_single() && !keeps_numbers() => {
+        (_, _)
+            if attempt.txn.current().is_in_round()
+                || attempt.txn.status().is_single() && !keeps_numbers() =>
+        {
             return Ok(());
         }
         (Compiled::Dml(dml), _) if is_plain_insert(compiled) => (Some(dml.table), None),
@@ -57,22 +60,22 @@ pub(super) async fn run_write(
 ) -> Result<Output, Failure> {
     executor::transaction::load::spill_writes(attempt, point)?;
     let txn = &mut *attempt.txn;
-    if txn.is_single() {
-        txn.allow_retry();
+    if txn.status().is_single() {
+        txn.current_mut().allow_retry();
         // Small writes finish quickly and can share a commit, so they need no locks of their own.
         let locks_rows = attempt.context.settings.read_committed()
-            && txn.queued() == Queued::No
+            && txn.current().queued() == Queued::No
             && !compiled.is_small_write()
             && !compiled.is_blind_insert();
-        txn.set_read_committed(locks_rows);
+        txn.status_mut().set_read_committed(locks_rows);
     }
-    if txn.is_read_committed() || txn.is_block() && !is_plain_insert(compiled) {
+    if txn.status().is_read_committed() || txn.status().is_block() && !is_plain_insert(compiled) {
         attempt.protect_writes();
     }
     let mut done = write_and_lock(attempt, compiled, params, point).await;
     let is_duplicate =
         matches!(&done, Err(Failure::Sql(error)) if error.sqlstate == SqlState::UNIQUE_VIOLATION);
-    if is_duplicate && attempt.txn.is_read_committed() && attempt.are_writes_protected() {
+    if is_duplicate && attempt.txn.status().is_read_committed() && attempt.are_writes_protected() {
         // Another transaction may be deleting the row that has the key.
         done = Box::pin(lock_statement(attempt, point)).await.and(done);
     }
@@ -95,14 +98,14 @@ async fn write_and_lock(
     };
     // The actions of foreign keys write further rows, which need locks, too.
     settle_references(attempt, point)?;
-    if attempt.are_writes_protected() && attempt.txn.is_writing() {
+    if attempt.are_writes_protected() && attempt.txn.current().is_writing() {
         Box::pin(lock_statement(attempt, point)).await?;
     } else if let Compiled::Dml(dml) = compiled {
-        if attempt.txn.is_block() && dml.links {
+        if attempt.txn.status().is_block() && dml.links {
             Box::pin(lock_references(attempt)).await?;
-        } else if attempt.txn.is_single()
+        } else if attempt.txn.status().is_single()
             && !attempt.txn.has_effects()
-            && !attempt.txn.is_in_round()
+            && !attempt.txn.current().is_in_round()
         {
             // No commit asks for the table's lock, whose holder may be about to add the rows that
             // are missing.

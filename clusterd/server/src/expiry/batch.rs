@@ -132,6 +132,7 @@ impl Batch<'_> {
         };
         if !session
             .txn()
+            .snapshot()
             .read_point()
             .is_some_and(|point| is_current(point.state.catalog()))
         {

@@ -94,14 +94,14 @@ pub struct PlanScope {
 impl PlanScope {
     pub fn new(txn: &Transaction, catalog: &Arc<Catalog>) -> PlanScope {
         PlanScope {
-            started: txn.started(),
+            started: txn.status().started(),
             catalog: Arc::downgrade(catalog),
         }
     }
 
     pub fn is_current(&self, txn: &Transaction, catalog: &Arc<Catalog>) -> bool {
-        txn.started().is_some()
-            && self.started == txn.started()
+        txn.status().started().is_some()
+            && self.started == txn.status().started()
             && std::ptr::eq(self.catalog.as_ptr(), Arc::as_ptr(catalog))
     }
 }

@@ -27,7 +27,7 @@ pub fn with_values<T>(
     attempt.context.watched_view(catalog, |view, watched| {
         f(&StatementValues {
             view,
-            hidden: attempt.txn.unreadable(),
+            hidden: attempt.txn.catalog_changes().unreadable(),
             built: &built.indexes,
             now: statement_time(attempt),
             drawn: [(); 2].map(|()| attempt.adapter.host.rng.next_u64()),
@@ -41,7 +41,7 @@ pub fn with_values<T>(
 
 /// `now()`: fixed at the start of a block.
 pub fn statement_time(attempt: &Attempt<'_>) -> repr::PgTimestamp {
-    match attempt.txn.started() {
+    match attempt.txn.status().started() {
         Some(started) => started,
         None => attempt.adapter.now(),
     }

@@ -7,7 +7,7 @@ use crate::adapter::read_point::ReadPoint;
 use crate::transaction::Transaction;
 use crate::transaction::claims::Claim;
 use crate::transaction::reads::ReadScope;
-use repr::ShardId;
+use crate::transaction::writes::WritesMark;
 use state::State;
 use state::command::Check;
 use std::sync::Arc;
@@ -24,16 +24,7 @@ pub(crate) struct AttemptStart {
 
 struct WritesBefore {
     scratch: Option<Arc<State>>,
-    tables: Vec<TableLengths>,
-    bytes: usize,
-}
-
-/// The lengths of the lists in [`super::ShardWrites`].
-struct TableLengths {
-    shard: ShardId,
-    updates: usize,
-    unapplied: usize,
-    loads: usize,
+    mark: WritesMark,
 }
 
 impl AttemptStart {
@@ -46,7 +37,7 @@ impl Transaction {
     pub(crate) fn begin_attempt(&mut self) -> AttemptStart {
         AttemptStart {
             reads: self.reads.open_scope(),
-            claims: self.claims.len(),
+            claims: self.writes.claims().len(),
             key_uses: self.references.use_count(),
             notifications: self.notifications.count(),
             writes: None,
@@ -54,21 +45,14 @@ impl Transaction {
     }
 
     pub(crate) fn protect_writes(&self, start: &mut AttemptStart) {
-        let lengths = self.writes.iter().map(|(shard, writes)| TableLengths {
-            shard: *shard,
-            updates: writes.updates.len(),
-            unapplied: writes.unapplied,
-            loads: writes.loads.len(),
-        });
         start.writes.get_or_insert_with(|| WritesBefore {
-            scratch: self.scratch.clone(),
-            tables: lengths.collect(),
-            bytes: self.write_bytes,
+            scratch: self.snapshot.scratch().cloned(),
+            mark: self.writes.mark(),
         });
     }
 
     pub(crate) fn claims_since(&self, start: &AttemptStart) -> &[Claim] {
-        self.claims.get(start.claims..).unwrap_or_default()
+        self.writes.claims().get(start.claims..).unwrap_or_default()
     }
 
     pub(crate) fn checks_since(
@@ -80,7 +64,7 @@ impl Transaction {
     }
 
     pub(crate) fn forget_claims_since(&mut self, start: &AttemptStart) {
-        self.claims.truncate(start.claims);
+        self.writes.truncate_claims(start.claims);
     }
 
     pub(crate) fn keep_attempt(&mut self, start: AttemptStart) {
@@ -98,27 +82,13 @@ impl Transaction {
         } = start;
         drop(self.reads.close_scope(reads));
         // A cancel may have ended the attempt between two parts of a WITH statement.
-        drop(self.end_parts());
-        self.claims.truncate(claims);
+        drop(self.current.end_parts());
+        self.writes.truncate_claims(claims);
         self.references.forget_uses(key_uses);
         self.notifications.truncate(notifications);
-        let Some(WritesBefore {
-            scratch,
-            tables,
-            bytes,
-        }) = writes
-        else {
-            return;
-        };
-        self.writes.retain(|shard, writes| {
-            let Ok(at) = tables.binary_search_by_key(shard, |table| table.shard) else {
-                return false;
-            };
-            writes.loads.truncate(tables[at].loads);
-            writes.updates.truncate(tables[at].updates);
-            writes.unapplied = tables[at].unapplied;
-            true
-        });
-        (self.scratch, self.write_bytes) = (scratch, bytes);
+        if let Some(WritesBefore { scratch, mark }) = writes {
+            self.writes.return_to(mark);
+            self.snapshot.restore_scratch(scratch);
+        }
     }
 }

@@ -8,17 +8,49 @@ use state::command::CatalogOp;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-impl Transaction {
-    pub fn catalog_ops(&self) -> &[CatalogOp] {
-        &self.catalog_ops
+#[derive(Default)]
+pub struct CatalogChanges {
+    ops: Vec<CatalogOp>,
+    unreadable: Arc<BTreeSet<GlobalId>>,
+    /// The block's statements, with the objects of the catalog that each has used.
+    history: Steps,
+    replaying: Option<Vec<CatalogOp>>,
+    /// The catalog version at which `ops` were planned, if it is not that of the read point.
+    planned_at: Option<u64>,
+}
+
+impl CatalogChanges {
+    pub(super) fn copy_for_retry(&self) -> CatalogChanges {
+        CatalogChanges {
+            ops: self.ops.clone(),
+            unreadable: Arc::clone(&self.unreadable),
+            history: self.history.clone(),
+            replaying: None,
+            planned_at: self.planned_at,
+        }
     }
 
-    pub fn add_catalog_ops(&mut self, ops: Vec<CatalogOp>) {
-        self.catalog_ops.extend(ops);
+    pub fn ops(&self) -> &[CatalogOp] {
+        &self.ops
     }
 
-    pub fn take_catalog_ops(&mut self) -> Vec<CatalogOp> {
-        std::mem::take(&mut self.catalog_ops)
+    pub fn add_ops(&mut self, ops: Vec<CatalogOp>) {
+        self.ops.extend(ops);
+    }
+
+    pub fn take_ops(&mut self) -> Vec<CatalogOp> {
+        std::mem::take(&mut self.ops)
+    }
+
+    /// The catalog operations after the first `count`.
+    pub fn ops_since(&self, count: usize) -> Vec<CatalogOp> {
+        self.ops.get(count..).unwrap_or_default().to_vec()
+    }
+
+    /// Keeps only the first `count` operations, after which these objects were unreadable.
+    pub(super) fn truncate(&mut self, count: usize, unreadable: Arc<BTreeSet<GlobalId>>) {
+        self.ops.truncate(count);
+        self.unreadable = unreadable;
     }
 
     /// Views and indexes that the transaction has created. Their dataflows start at COMMIT.
@@ -47,48 +79,59 @@ impl Transaction {
         self.replaying = ops;
     }
 
+    /// Notes the version of the catalog that the transaction leaves, unless it has left one before.
+    pub(super) fn note_planned_at(&mut self, version: Option<u64>) {
+        self.planned_at = self.planned_at.or(version);
+    }
+
     /// Notes that all statements have been planned again at this version of the catalog.
     pub fn note_planned_again(&mut self, version: u64, history: Steps) {
         (self.planned_at, self.history) = (Some(version), history);
     }
+}
 
+impl Transaction {
     /// Whether a block can go on after it has been planned again. Savepoints, loads and deferred
     /// checks would still refer to the earlier catalog.
     pub fn can_change_catalog(&self) -> bool {
-        self.is_block()
+        self.status.is_block()
             && self.may_write()
-            && self.history.is_complete()
+            && self.catalog_changes.history.is_complete()
             && !self.savepoints.are_open()
-            && !self.has_loads()
+            && !self.writes.has_loads()
             && !self.references.has_deferrals()
     }
 
     /// Moves to the read point for whose catalog all statements have just been planned again.
     pub fn continue_at(&mut self, point: ReadPoint) {
-        (self.read_point, self.has_moved) = (Some(point), true);
-        (self.planned_at, self.has_older_catalog) = (None, false);
-        self.history.end_statement(self.catalog_ops.len());
+        self.snapshot.continue_at(point);
+        let changes = &mut self.catalog_changes;
+        changes.planned_at = None;
+        changes.history.end_statement(changes.ops.len());
     }
 
     /// Whether the commit checks the version of the whole catalog.
     pub fn depends_on_catalog(&self) -> bool {
-        self.reads.has_catalog() && !self.read_committed || !self.catalog_ops.is_empty()
+        self.reads.has_catalog() && !self.status.is_read_committed()
+            || !self.catalog_changes.ops.is_empty()
     }
 
     /// The catalog version that must be unchanged at commit.
     pub fn catalog_version(&self) -> u64 {
-        let read_at = self.read_point.as_ref().map(|p| p.state.catalog().version);
-        self.planned_at.or(read_at).unwrap_or_default()
+        let read_at = self.snapshot.catalog_version();
+        self.catalog_changes
+            .planned_at
+            .or(read_at)
+            .unwrap_or_default()
     }
 
     /// Discards the writes to tables that this transaction has dropped, and the numbers of its
     /// sequences. S applies DDL before writes, and would not find these tables. It still checks
     /// that they existed and were unchanged.
     pub fn forget_dropped(&mut self) {
-        if let Some(scratch) = &self.scratch {
+        if let Some(scratch) = self.snapshot.scratch() {
             self.sequences.forget_dropped(scratch.catalog());
-            self.writes
-                .retain(|shard, _| scratch.shard(*shard).is_some());
+            self.writes.forget_dropped(scratch);
         }
     }
 }

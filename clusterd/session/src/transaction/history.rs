@@ -9,9 +9,9 @@ use crate::statement::compiled::{Compiled, CompiledSelect};
 use crate::statement::params::Params;
 use crate::statement::prepared::{Prepared, Source};
 use crate::transaction::reads::Read;
-use crate::transaction::savepoint::OwnCatalog;
+use crate::transaction::savepoint::{OwnCatalog, Savepoints};
 use crate::transaction::sequences::OwnSequences;
-use crate::transaction::{ShardWrites, Transaction};
+use crate::transaction::{CurrentStatement, Transaction, WritesByShard};
 use catalog::{Catalog, Item, ItemKind};
 use plan::scalar::catalog_fns::RegKind;
 use planner::Plan;
@@ -190,11 +190,15 @@ impl PlannedStep {
 pub fn remember_refusal(attempt: &mut Attempt<'_>, source: &Source, error: &SqlError) {
     if survivor(attempt.txn, Some(error)).is_some() {
         attempt.txn.read(Read::Catalog);
-        attempt.txn.history.push(Step::Refused {
-            source: source.clone(),
-            context: attempt.context.hash,
-            error: error.clone(),
-        });
+        attempt
+            .txn
+            .catalog_changes
+            .history_mut()
+            .push(Step::Refused {
+                source: source.clone(),
+                context: attempt.context.hash,
+                error: error.clone(),
+            });
     }
 }
 
@@ -202,8 +206,8 @@ pub fn remember_refusal(attempt: &mut Attempt<'_>, source: &Source, error: &SqlE
 /// the client learns nothing from the error.
 pub fn survivor(txn: &Transaction, error: Option<&SqlError>) -> Option<ReadPoint> {
     let says_nothing = error.is_some_and(|error| error.kind().is_intervention());
-    let can_go_on = txn.savepoints.are_open() && !txn.has_failed() && !says_nothing;
-    txn.read_point.clone().filter(|_| can_go_on)
+    let can_go_on = txn.savepoints.are_open() && !txn.status.has_failed() && !says_nothing;
+    txn.snapshot.read_point().cloned().filter(|_| can_go_on)
 }
 
 impl Steps {
@@ -231,7 +235,7 @@ impl Step {
 
 /// The block's changes to rows, kept while its statements are planned again.
 pub struct SavedWrites {
-    pub writes: BTreeMap<ShardId, ShardWrites>,
+    pub writes: WritesByShard,
     pub schema: BTreeMap<GlobalId, u64>,
     pub write_bytes: usize,
     pub sequences: OwnSequences,
@@ -240,40 +244,26 @@ pub struct SavedWrites {
 impl Transaction {
     /// A copy for another attempt; `None` if another attempt is not possible.
     pub fn copy_for_retry(&self) -> Option<Transaction> {
-        if self.write_bytes > KEPT_BYTES_MAX {
-            return None;
-        }
-        let mut kept = Transaction::new(self.block(), self.read_only);
-        kept.read_point.clone_from(&self.read_point);
-        kept.scratch.clone_from(&self.scratch);
-        kept.catalog_ops.clone_from(&self.catalog_ops);
-        kept.read_committed = self.read_committed;
-        kept.unreadable.clone_from(&self.unreadable);
-        kept.writes.clone_from(&self.writes);
-        kept.loads.clone_from(&self.loads);
-        kept.write_bytes = self.write_bytes;
-        kept.reads.clone_from(&self.reads);
-        kept.references.clone_from(&self.references);
-        kept.claims.clone_from(&self.claims);
-
-        kept.sequences.clone_from(&self.sequences);
-        kept.notifications.clone_from(&self.notifications);
-        kept.started = self.started;
-        kept.statements = self.statements;
-        kept.history.clone_from(&self.history);
-        kept.planned_at = self.planned_at;
-        Some(kept)
+        (self.writes.bytes() <= KEPT_BYTES_MAX).then(|| Transaction {
+            status: self.status.copy_for_retry(),
+            snapshot: self.snapshot.copy_for_retry(),
+            writes: self.writes.copy_for_retry(),
+            catalog_changes: self.catalog_changes.copy_for_retry(),
+            reads: self.reads.clone(),
+            references: self.references.clone(),
+            sequences: self.sequences.clone(),
+            notifications: self.notifications.clone(),
+            listening: vec![],
+            savepoints: Savepoints::default(),
+            current: CurrentStatement::default(),
+        })
     }
 
-    /// The catalog operations after the first `count`.
-    pub fn ops_since(&self, count: usize) -> Vec<CatalogOp> {
-        self.catalog_ops.get(count..).unwrap_or_default().to_vec()
-    }
-
-    /// The tables whose rows it has written, read, checked, or given a value in a new column.
+    /// The tables whose rows the transaction has written, read, checked, or given a value in a new
+    /// column.
     pub fn tables_with_rows(&self, catalog: &Catalog) -> BTreeSet<GlobalId> {
-        let shards = self.writes.keys().chain(self.reads.scanned());
-        let changed = self.catalog_ops.iter().filter_map(|op| match op {
+        let shards = self.writes.by_shard().keys().chain(self.reads.scanned());
+        let changed = self.catalog_changes.ops().iter().filter_map(|op| match op {
             CatalogOp::ChangeTable { item, .. } => Some(item.id),
             _ => None,
         });
@@ -282,15 +272,16 @@ impl Transaction {
     }
 
     pub fn forget_catalog_changes(&mut self) -> SavedWrites {
-        self.scratch = None;
-        self.unreadable = Arc::default();
-        self.catalog_ops.clear();
+        self.snapshot.forget_scratch();
+        self.catalog_changes.truncate(0, Arc::default());
+        let write_bytes = self.writes.bytes();
+        self.writes.set_bytes(0);
         let schema = self.reads.definitions().collect();
         self.reads.set_definitions(BTreeMap::new());
         SavedWrites {
-            writes: std::mem::take(&mut self.writes),
+            writes: self.writes.set_aside(),
             schema,
-            write_bytes: std::mem::take(&mut self.write_bytes),
+            write_bytes,
             sequences: std::mem::take(&mut self.sequences),
         }
     }
@@ -299,15 +290,15 @@ impl Transaction {
     /// versions that S checks.
     pub fn restore(
         &mut self,
-        writes: BTreeMap<ShardId, ShardWrites>,
+        writes: WritesByShard,
         schema: BTreeMap<GlobalId, u64>,
         write_bytes: usize,
         sequences: OwnSequences,
     ) {
-        self.writes = writes;
+        self.writes.put_back(writes);
         self.sequences = sequences;
         self.reads.set_definitions(schema);
-        self.write_bytes = write_bytes;
+        self.writes.set_bytes(write_bytes);
     }
 }
 
@@ -342,10 +333,7 @@ impl CreatedIds {
     }
 
     /// Returns the writes with the new shard ids.
-    pub fn translate(
-        &self,
-        writes: BTreeMap<ShardId, ShardWrites>,
-    ) -> BTreeMap<ShardId, ShardWrites> {
+    pub fn translate(&self, writes: WritesByShard) -> WritesByShard {
         let writes = writes.into_iter();
         writes
             .map(|(shard, w)| (self.shard_now(shard), w))

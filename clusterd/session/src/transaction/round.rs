@@ -68,7 +68,7 @@ impl Round {
     pub fn hand_on(self: Box<Self>, now: Instant) -> Option<Box<Round>> {
         let mut round = self;
         let is_long = now.since(*round.begun.get_or_insert(now)) > ROUND_TIME_MAX;
-        if is_long || round.txn.write_bytes > ROUND_BYTES_MAX {
+        if is_long || round.txn.writes.bytes() > ROUND_BYTES_MAX {
             return Some(round);
         }
         while let Some(next) = round.turn.call_next() {

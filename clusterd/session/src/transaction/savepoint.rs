@@ -16,7 +16,7 @@
 //! - The keys of rows whose INSERT or UPDATE was undone or has failed. A row that is committed
 //!   needs no such check, because S refuses duplicates. For other rows the keys count as read.
 //! - What undone and failed statements have used of the catalog (`Transaction::reads` and
-//!   `Transaction::history`). If the catalog has changed before COMMIT, `frontend::run::replay`
+//!   `CatalogChanges::history`). If the catalog has changed before COMMIT, `frontend::run::replay`
 //!   plans these statements again, too.
 //!
 //! A transaction whose writes are all undone has nothing to commit and nothing to check: all its
@@ -26,11 +26,11 @@ use crate::settings::SavedSettings;
 use crate::transaction::reads::Read;
 use crate::transaction::references::Modes;
 use crate::transaction::sequences::OwnSequences;
-use crate::transaction::{ShardWrites, Transaction, TransactionBlock};
+use crate::transaction::{ShardWrites, Transaction, TransactionBlock, WritesByShard};
 use repr::error::Result;
 use repr::{Diff, GlobalId, Row, ShardId, SqlError, SqlState};
 use state::State;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// If more rows than this are undone or refused at a time, the whole table counts as read instead
@@ -41,9 +41,6 @@ const KEYS_MAX: usize = 1_000;
 const SAVEPOINT_BYTES: usize = 1_024;
 /// The same for each object of the catalog, which may be a table.
 const OBJECT_BYTES: usize = 24;
-
-/// The writes of a transaction, by table.
-type Writes = BTreeMap<ShardId, ShardWrites>;
 
 /// The open savepoints of a transaction block.
 #[derive(Default)]
@@ -68,7 +65,7 @@ struct Savepoint {
     /// Number of steps in the transaction's history.
     steps: usize,
     /// The writes between the previous savepoint and this one.
-    writes: Writes,
+    writes: WritesByShard,
     /// Whether anything was written before this savepoint.
     has_writes: bool,
     claims: usize,
@@ -159,9 +156,9 @@ impl Savepoints {
 impl Transaction {
     pub fn own_catalog(&self) -> OwnCatalog {
         OwnCatalog {
-            scratch: self.scratch.clone(),
-            ops: self.catalog_ops.len(),
-            unreadable: Arc::clone(&self.unreadable),
+            scratch: self.snapshot.scratch().cloned(),
+            ops: self.catalog_changes.ops().len(),
+            unreadable: Arc::clone(self.catalog_changes.unreadable()),
             sequences: self.sequences.clone(),
         }
     }
@@ -173,17 +170,16 @@ impl Transaction {
             unreadable,
             sequences,
         } = saved;
-        self.scratch = scratch;
-        let catalog = self.scratch.as_ref().map(|state| state.catalog());
+        self.snapshot.restore_scratch(scratch);
+        let catalog = self.snapshot.scratch().map(|state| state.catalog());
         self.sequences
             .undo(sequences, catalog.map(|catalog| &**catalog));
-        self.catalog_ops.truncate(ops);
-        self.unreadable = unreadable;
+        self.catalog_changes.truncate(ops, unreadable);
     }
 
     /// Savepoints exist only between BEGIN and COMMIT.
     pub fn check_block(&self, statement: &str) -> Result<()> {
-        match self.block() {
+        match self.status.block() {
             TransactionBlock::Explicit => Ok(()),
             TransactionBlock::Auto | TransactionBlock::Implicit => Err(SqlError::new(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
@@ -198,35 +194,35 @@ impl Transaction {
         let settings = newest.map_or(0, |newest| settings.bytes_beside(&newest.settings));
         let shared = newest.and_then(|newest| newest.catalog.scratch.as_ref());
         let is_own = |scratch: &&Arc<_>| !shared.is_some_and(|shared| Arc::ptr_eq(shared, scratch));
-        let scratch = self.scratch.as_ref().filter(is_own);
+        let scratch = self.snapshot.scratch().filter(is_own);
         let objects = scratch.map_or(0, |scratch| scratch.catalog().items.len());
         SAVEPOINT_BYTES + settings + objects * OBJECT_BYTES
     }
 
     pub fn set_savepoint(&mut self, name: &str, settings: SavedSettings) {
         let bytes = self.savepoints.bytes() + self.savepoint_bytes(&settings);
-        let has_writes = self.savepoints.have_writes() || !self.writes.is_empty();
+        let has_writes = self.savepoints.have_writes() || !self.writes.by_shard().is_empty();
         self.savepoints.count += 1;
         self.savepoints.open.push(Savepoint {
             name: name.to_owned(),
             number: self.savepoints.count,
-            read_only: self.read_only,
-            can_write: !self.read_only || self.savepoints.can_write(),
+            read_only: self.status.is_read_only(),
+            can_write: !self.status.is_read_only() || self.savepoints.can_write(),
             settings,
             constraints: self.references.modes().clone(),
             catalog: self.own_catalog(),
-            steps: self.history.count(),
-            writes: std::mem::take(&mut self.writes),
-            claims: self.claims.len(),
+            steps: self.catalog_changes.history().count(),
+            writes: self.writes.set_aside(),
+            claims: self.writes.claims().len(),
             key_uses: self.references.use_count(),
             tables_read: self
                 .reads
                 .scanned()
-                .take_while(|_| self.read_committed)
+                .take_while(|_| self.status.is_read_committed())
                 .copied()
                 .collect(),
             has_writes,
-            write_bytes: self.write_bytes,
+            write_bytes: self.writes.bytes(),
             notifications: (self.notifications.count(), self.listening.len()),
             bytes,
         });
@@ -238,28 +234,20 @@ impl Transaction {
         let Some(first) = released.next() else {
             return;
         };
-        let last = std::mem::take(&mut self.writes);
-        self.writes = first.writes;
+        let last = self.writes.set_aside();
+        self.writes.put_back(first.writes);
         for later in released.map(|savepoint| savepoint.writes).chain([last]) {
             self.join_writes(later);
         }
     }
 
     /// Adds writes that come after the ones in `writes`.
-    fn join_writes(&mut self, later: Writes) {
-        for (shard, mut later) in later {
+    fn join_writes(&mut self, later: WritesByShard) {
+        for (shard, later) in later {
             if later.truncate {
                 self.forget_writes(shard);
             }
-            let all = self.writes.entry(shard).or_default();
-            all.truncate |= later.truncate;
-            all.loads.append(&mut later.loads);
-
-            // The order of updates does not matter, so copy the shorter list.
-            if all.updates.len() < later.updates.len() {
-                std::mem::swap(&mut all.updates, &mut later.updates);
-            }
-            all.updates.append(&mut later.updates);
+            self.writes.join(shard, later);
         }
     }
 
@@ -274,33 +262,35 @@ impl Transaction {
     pub fn undo(&mut self, at: usize) -> (u64, SavedSettings) {
         self.savepoints.were_rolled_back = true;
         let undone = self.savepoints.open.split_off(at + 1).into_iter();
-        let last = std::mem::take(&mut self.writes);
+        let last = self.writes.set_aside();
         for (shard, writes) in undone.flat_map(|later| later.writes).chain(last) {
             self.remember_written_keys(shard, &writes);
         }
         let savepoint = &self.savepoints.open[at];
         let catalog = savepoint.catalog.clone();
         self.references.undo(savepoint.constraints.clone());
-        if self.read_committed {
+        if self.status.is_read_committed() {
             // The locks on these keys and tables end now, and the level does not check reads.
             self.references.forget_uses(savepoint.key_uses);
             self.reads.keep_only_tables(&savepoint.tables_read);
         }
         let restored = (savepoint.number, savepoint.settings.clone());
-        self.history.undo(savepoint.steps, &catalog);
+        self.catalog_changes
+            .history_mut()
+            .undo(savepoint.steps, &catalog);
         // Undone DDL has told the client which names were free or taken.
-        if self.catalog_ops.len() > catalog.ops {
+        if self.catalog_changes.ops().len() > catalog.ops {
             self.reads.record(Read::Catalog);
         }
-        self.write_bytes = savepoint.write_bytes;
-        self.claims.truncate(savepoint.claims);
+        self.writes.set_bytes(savepoint.write_bytes);
+        self.writes.truncate_claims(savepoint.claims);
         let (sent, listening) = savepoint.notifications;
         self.notifications.truncate(sent);
         self.listening.truncate(listening);
-        self.read_only = savepoint.read_only;
+        self.status.set_read_only(savepoint.read_only);
         self.restore_catalog(catalog);
-        self.copied = None;
-        self.recover();
+        self.current.set_copied(None);
+        self.status.recover();
         restored
     }
 
@@ -308,7 +298,7 @@ impl Transaction {
     /// between them.
     pub fn rows_added_to(&self, shard: ShardId) -> impl Iterator<Item = &Row> {
         let earlier = self.savepoints.open.iter().map(|open| &open.writes);
-        let all = earlier.chain([&self.writes]);
+        let all = earlier.chain([self.writes.by_shard()]);
         let mut parts: Vec<&ShardWrites> = all.filter_map(|writes| writes.get(&shard)).collect();
         let first = parts.iter().rposition(|part| part.truncate);
         let parts = parts.split_off(first.unwrap_or(0));
@@ -318,7 +308,7 @@ impl Transaction {
 
     /// Discards the writes to a table since the last savepoint, because the table was truncated.
     pub fn forget_writes(&mut self, shard: ShardId) {
-        if let Some(gone) = self.writes.remove(&shard) {
+        if let Some(gone) = self.writes.remove(shard) {
             self.remember_written_keys(shard, &gone);
         }
     }
@@ -332,11 +322,10 @@ impl Transaction {
 
     /// As [`Transaction::remember_keys`], for those of a load.
     pub fn remember_all_keys(&mut self, shard: ShardId) {
-        let existing = self
-            .read_point
-            .as_ref()
-            .and_then(|point| point.state.shard(shard));
-        if !self.read_committed && existing.is_some_and(|table| !table.key_spaces().is_empty()) {
+        let existing = self.snapshot.shard_at_point(shard);
+        if !self.status.is_read_committed()
+            && existing.is_some_and(|table| !table.key_spaces().is_empty())
+        {
             self.reads.record(Read::Table(shard));
         }
     }
@@ -344,18 +333,17 @@ impl Transaction {
     /// Records what the client has learned from updates that will not be committed: whether their
     /// keys were free.
     pub fn remember_keys(&mut self, shard: ShardId, updates: &[(Row, Diff)]) {
-        let existing = self.read_point.as_ref().map(|point| &point.state);
         // Nobody else can have written to a table that this transaction has created.
-        let Some(existing) = existing.and_then(|state| state.shard(shard)) else {
+        let Some(existing) = self.snapshot.shard_at_point(shard) else {
             return;
         };
         let added = updates.iter().filter(|(_, diff)| *diff > 0);
         let spaces = existing.key_spaces();
-        if self.read_committed || spaces.is_empty() || added.clone().next().is_none() {
+        if self.status.is_read_committed() || spaces.is_empty() || added.clone().next().is_none() {
             return;
         }
         // If the transaction has changed the table's definition, the rows may have other columns.
-        let now = self.scratch.as_ref().and_then(|state| state.shard(shard));
+        let now = self.snapshot.scratch().and_then(|state| state.shard(shard));
         let same_keys = now.is_some_and(|now| now.key_spaces() == spaces);
         if !same_keys || updates.len() > KEYS_MAX {
             self.reads.record(Read::Table(shard));
@@ -365,20 +353,6 @@ impl Transaction {
             let keys = added.clone().filter_map(|(row, _)| keys.key(row.as_ref()));
             let space = space as u32;
             keys.for_each(|key| self.reads.record(Read::Key { shard, space, key }));
-        }
-    }
-
-    /// The memory of everything that the transaction holds until it ends.
-    pub(super) fn held_bytes(&self, write_bytes: usize) -> usize {
-        let copies = 1 + usize::from(self.is_read_back());
-        write_bytes * copies + self.savepoints.bytes()
-    }
-
-    /// Gives memory back that is no longer needed.
-    pub fn shrink(&mut self) {
-        let bytes = self.held_bytes(self.write_bytes);
-        if let Some(share) = &mut self.memory {
-            share.shrink(bytes);
         }
     }
 }
@@ -393,13 +367,14 @@ mod tests {
 
     fn insert(txn: &mut Transaction, n: i32) {
         let row = Row::pack_slice(&[Datum::Int32(n)]);
-        let written = txn.writes.entry(TABLE).or_default();
-        written.updates.push((row, 1));
-        txn.write_bytes += 1;
+        txn.add_updates(TABLE, vec![(row, 1)], false);
     }
 
     fn written(txn: &Transaction) -> usize {
-        txn.writes.get(&TABLE).map_or(0, |w| w.updates.len())
+        txn.writes
+            .by_shard()
+            .get(&TABLE)
+            .map_or(0, |w| w.updates.len())
     }
 
     #[test]
@@ -415,22 +390,27 @@ mod tests {
         }
         assert_eq!(txn.savepoints.open.len(), 1);
         assert_eq!(txn.savepoints.bytes(), bytes);
-        assert_eq!((txn.history.count(), written(&txn)), (0, 100_000));
+        assert_eq!(
+            (txn.catalog_changes.history().count(), written(&txn)),
+            (0, 100_000)
+        );
         txn.undo(0);
-        assert_eq!((txn.write_bytes, txn.has_effects()), (0, false));
+        assert_eq!((txn.writes.bytes(), txn.has_effects()), (0, false));
     }
 
     #[test]
     fn open_savepoints_are_joined_at_commit() {
         let settings = Settings::new("me").save();
         let mut txn = Transaction::new(TransactionBlock::Explicit, false);
+        let mut bytes = vec![];
         for n in 0..100_000 {
             insert(&mut txn, n);
             txn.set_savepoint("s", settings.clone());
+            bytes.push(txn.writes.bytes());
         }
         assert!(txn.has_effects());
         txn.undo(49_999);
-        assert_eq!(txn.write_bytes, 50_000);
+        assert_eq!(txn.writes.bytes(), bytes[49_999]);
         txn.end_savepoints();
         assert_eq!(written(&txn), 50_000);
         assert!(!txn.savepoints.are_open());
@@ -442,11 +422,11 @@ mod tests {
         let mut txn = Transaction::new(TransactionBlock::Explicit, false);
         insert(&mut txn, 1);
         txn.set_savepoint("s", settings);
-        txn.writes.entry(TABLE).or_default().truncate = true;
+        txn.add_updates(TABLE, vec![], true);
         insert(&mut txn, 2);
         txn.release(0);
         insert(&mut txn, 3);
         assert_eq!(written(&txn), 2);
-        assert!(txn.writes[&TABLE].truncate);
+        assert!(txn.writes.by_shard()[&TABLE].truncate);
     }
 }

@@ -12,7 +12,31 @@ use syntax::ast::SnapshotId;
 use table_engine::shard::RebaseError;
 use table_engine::shard::Shard;
 
-impl Transaction {
+#[derive(Default)]
+pub struct Snapshot {
+    /// Set by the first statement that reads.
+    read_point: Option<ReadPoint>,
+    /// The state at the read point with this transaction's own DDL and writes applied. If present,
+    /// its statements read this state.
+    scratch: Option<Arc<State>>,
+    /// Whether the transaction has left its first read point.
+    has_moved: bool,
+    has_older_catalog: bool,
+    /// The sources for which the transaction has waited under `real_time_recency`.
+    recent_sources: BTreeSet<GlobalId>,
+    /// Snapshots that other sessions may import until the transaction ends.
+    exported: Vec<SnapshotId>,
+}
+
+impl Snapshot {
+    pub(super) fn copy_for_retry(&self) -> Snapshot {
+        Snapshot {
+            read_point: self.read_point.clone(),
+            scratch: self.scratch.clone(),
+            ..Snapshot::default()
+        }
+    }
+
     pub fn read_point(&self) -> Option<&ReadPoint> {
         self.read_point.as_ref()
     }
@@ -24,21 +48,6 @@ impl Transaction {
     /// Lets go of the read point, whose state keeps the parts of all tables on disk.
     pub fn release_read_point(&mut self) {
         self.read_point = None;
-    }
-
-    /// Whether the last attempt failed because this node's state was too old.
-    pub fn is_behind(&self) -> bool {
-        self.behind
-    }
-
-    pub fn set_behind(&mut self, is_behind: bool) {
-        self.behind = is_behind;
-    }
-
-    /// Whether the snapshot has all that was committed upstream of this source before the transaction.
-    /// Under READ COMMITTED each statement has to wait again.
-    pub fn is_recent(&self, source: GlobalId) -> bool {
-        !self.read_committed && self.recent_sources.contains(&source)
     }
 
     pub fn note_recent(&mut self, sources: impl IntoIterator<Item = GlobalId>) {
@@ -65,43 +74,33 @@ impl Transaction {
         self.scratch = None;
     }
 
-    /// Applies a step of the transaction to its scratch state. The inner error is a violated
-    /// constraint.
-    pub fn apply_to_scratch(
-        &mut self,
-        point: &ReadPoint,
-        step: Txn,
-    ) -> Result<Result<(), Outcome>> {
-        let scratch = self.scratch.get_or_insert_with(|| Arc::clone(&point.state));
-        Arc::make_mut(scratch).apply_private(step, self.references.unchecked())
+    pub(super) fn restore_scratch(&mut self, scratch: Option<Arc<State>>) {
+        self.scratch = scratch;
     }
 
-    /// Moves the transaction's own changes to a later read point. The caller has checked its reads.
-    /// `keeps_catalog`: the new state has later rows, but still the catalog of the old one.
-    pub fn move_to(&mut self, new: ReadPoint, keeps_catalog: bool) -> Result<(), RebaseError> {
-        if let Some(scratch) = &mut self.scratch {
-            let rebase = || scratch.rebased(&new.state);
-            let rebased = if self.loads.is_some() {
-                host::block_in_place(rebase)
-            } else {
-                rebase()
-            };
-            *scratch = Arc::new(rebased?);
-        }
-        let old_version = self
-            .read_point
-            .as_ref()
-            .map(|old| old.state.catalog().version);
-        if old_version != Some(new.state.catalog().version)
-            && !self.read_committed
-            && !self.history.use_nothing()
-        {
-            // If the block comes to depend on the whole catalog, COMMIT plans its statements again.
-            self.planned_at = self.planned_at.or(old_version);
-        }
-        (self.read_point, self.has_moved) = (Some(new), true);
-        self.has_older_catalog |= keeps_catalog && !self.read_committed;
-        Ok(())
+    /// The scratch state, which begins as the state at `point`.
+    pub(super) fn ensure_scratch(&mut self, point: &ReadPoint) -> &mut Arc<State> {
+        self.scratch.get_or_insert_with(|| Arc::clone(&point.state))
+    }
+
+    pub(super) fn scratch_mut(&mut self) -> Option<&mut State> {
+        self.scratch.as_mut().map(Arc::make_mut)
+    }
+
+    /// The committed table at the read point.
+    pub(super) fn shard_at_point(&self, id: ShardId) -> Option<&Arc<Shard>> {
+        self.read_point.as_ref()?.state.shard(id)
+    }
+
+    pub(super) fn catalog_version(&self) -> Option<u64> {
+        let point = self.read_point.as_ref();
+        point.map(|point| point.state.catalog().version)
+    }
+
+    /// Moves to a read point on which the scratch state has just been built again.
+    pub(super) fn continue_at(&mut self, point: ReadPoint) {
+        (self.read_point, self.has_moved) = (Some(point), true);
+        self.has_older_catalog = false;
     }
 
     /// Whether a serializable block has read rows that are newer than its catalog. Then its answers
@@ -131,14 +130,58 @@ impl Transaction {
     pub(crate) fn take_exported(&mut self) -> Vec<SnapshotId> {
         std::mem::take(&mut self.exported)
     }
+}
+
+impl Transaction {
+    /// Whether the snapshot has all that was committed upstream of this source before the transaction.
+    /// Under READ COMMITTED each statement has to wait again.
+    pub fn is_recent(&self, source: GlobalId) -> bool {
+        !self.status.is_read_committed() && self.snapshot.recent_sources.contains(&source)
+    }
+
+    /// Applies a step of the transaction to its scratch state. The inner error is a violated
+    /// constraint.
+    pub fn apply_to_scratch(
+        &mut self,
+        point: &ReadPoint,
+        step: Txn,
+    ) -> Result<Result<(), Outcome>> {
+        let scratch = self.snapshot.ensure_scratch(point);
+        Arc::make_mut(scratch).apply_private(step, self.references.unchecked())
+    }
+
+    /// Moves the transaction's own changes to a later read point. The caller has checked its reads.
+    /// `keeps_catalog`: the new state has later rows, but still the catalog of the old one.
+    pub fn move_to(&mut self, new: ReadPoint, keeps_catalog: bool) -> Result<(), RebaseError> {
+        if let Some(scratch) = &mut self.snapshot.scratch {
+            let rebase = || scratch.rebased(&new.state);
+            let rebased = if self.writes.has_loads() {
+                host::block_in_place(rebase)
+            } else {
+                rebase()
+            };
+            *scratch = Arc::new(rebased?);
+        }
+        let old_version = self.snapshot.catalog_version();
+        if old_version != Some(new.state.catalog().version)
+            && !self.status.is_read_committed()
+            && !self.catalog_changes.history().use_nothing()
+        {
+            // If the block comes to depend on the whole catalog, COMMIT plans its statements again.
+            self.catalog_changes.note_planned_at(old_version);
+        }
+        (self.snapshot.read_point, self.snapshot.has_moved) = (Some(new), true);
+        self.snapshot.has_older_catalog |= keeps_catalog && !self.status.is_read_committed();
+        Ok(())
+    }
 
     /// Whether the transaction's writes are read before the commit, so that it needs a scratch
     /// state.
     pub fn is_read_back(&self) -> bool {
-        self.is_block()
-            || self.queued == Queued::InRound { shared: true }
+        self.status.is_block()
+            || self.current.queued() == Queued::InRound { shared: true }
             || self.references.read_own_writes()
-            || self.loads.is_some()
+            || self.writes.has_loads()
     }
 
     /// Whether any of the shards has data that only this transaction sees, because it has written
@@ -146,8 +189,8 @@ impl Transaction {
     pub fn has_own(&self, shards: &BTreeSet<ShardId>, point: &ReadPoint) -> bool {
         let written = |state: &State, id| state.shard(id).map(|shard| shard.last_write());
         shards.iter().any(|s| {
-            let scratch = self.scratch.as_ref();
-            self.writes.contains_key(s)
+            let scratch = self.snapshot.scratch.as_ref();
+            self.writes.by_shard().contains_key(s)
                 || scratch.is_some_and(|own| written(own, *s) != written(&point.state, *s))
         })
     }
@@ -155,7 +198,8 @@ impl Transaction {
     /// The committed table, unless this transaction has created it or changed its definition.
     pub fn committed_shard<'a>(&self, point: &'a ReadPoint, id: ShardId) -> Option<&'a Arc<Shard>> {
         let is_same = |shard: &&Arc<Shard>| {
-            self.view(point)
+            self.snapshot
+                .view(point)
                 .0
                 .shard(id)
                 .is_some_and(|own| own.is_defined_like(shard))
@@ -163,6 +207,6 @@ impl Transaction {
         point
             .state
             .shard(id)
-            .filter(|shard| self.catalog_ops.is_empty() || is_same(shard))
+            .filter(|shard| self.catalog_changes.ops().is_empty() || is_same(shard))
     }
 }

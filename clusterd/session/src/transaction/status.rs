@@ -1,6 +1,5 @@
 //! Where a session stands between BEGIN and COMMIT, and which statements it accepts there.
 
-use super::Transaction;
 use repr::error::Result;
 use repr::{PgTimestamp, SqlError, SqlState};
 use syntax::ast::Statement;
@@ -17,7 +16,7 @@ pub enum TransactionBlock {
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Status {
+enum BlockState {
     /// No block is open. An error ends the transaction at once.
     Single,
     Open {
@@ -29,42 +28,67 @@ pub(super) enum Status {
     },
 }
 
-impl Status {
-    pub(super) fn new(block: TransactionBlock) -> Status {
+impl BlockState {
+    fn new(block: TransactionBlock) -> BlockState {
         match block {
-            TransactionBlock::Auto => Status::Single,
-            TransactionBlock::Implicit => Status::Open { is_explicit: false },
-            TransactionBlock::Explicit => Status::Open { is_explicit: true },
+            TransactionBlock::Auto => BlockState::Single,
+            TransactionBlock::Implicit => BlockState::Open { is_explicit: false },
+            TransactionBlock::Explicit => BlockState::Open { is_explicit: true },
         }
     }
 }
 
-/// Whether an autocommit statement has waited in a queue before this attempt, and for what.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Queued {
-    #[default]
-    No,
-    /// The statement has its turn: others that would change the same data wait.
-    Alone,
-    /// The statement has its turn within a round. `shared`: earlier statements of the round have
-    /// written, or later ones will read what this one writes.
-    InRound { shared: bool },
+/// The characteristics of a transaction, and how far its block has come.
+#[derive(Clone)]
+pub struct Status {
+    block: BlockState,
+    is_read_only: bool,
+    /// Each statement gets a new read point, and the reads of queries are not checked at commit.
+    is_read_committed: bool,
+    /// Start time of the block; `None` outside of a block.
+    started: Option<PgTimestamp>,
+    /// Number of statements run so far.
+    statements: u64,
+    /// The statements are those of one query string or of DO, so others are known to follow the
+    /// first.
+    is_script: bool,
 }
 
-impl Transaction {
+impl Status {
+    pub(super) fn new(block: TransactionBlock, is_read_only: bool) -> Status {
+        Status {
+            block: BlockState::new(block),
+            is_read_only,
+            is_read_committed: false,
+            started: None,
+            statements: 0,
+            is_script: false,
+        }
+    }
+
+    pub(super) fn copy_for_retry(&self) -> Status {
+        Status {
+            block: BlockState::new(self.block()),
+            is_script: false,
+            ..self.clone()
+        }
+    }
+
     pub fn block(&self) -> TransactionBlock {
-        match self.status {
-            Status::Single => TransactionBlock::Auto,
-            Status::Open { is_explicit } | Status::Failed { is_explicit } if is_explicit => {
+        match self.block {
+            BlockState::Single => TransactionBlock::Auto,
+            BlockState::Open { is_explicit } | BlockState::Failed { is_explicit }
+                if is_explicit =>
+            {
                 TransactionBlock::Explicit
             }
-            Status::Open { .. } | Status::Failed { .. } => TransactionBlock::Implicit,
+            BlockState::Open { .. } | BlockState::Failed { .. } => TransactionBlock::Implicit,
         }
     }
 
     /// Whether the transaction is one statement in autocommit mode.
     pub fn is_single(&self) -> bool {
-        matches!(self.status, Status::Single)
+        matches!(self.block, BlockState::Single)
     }
 
     pub fn is_block(&self) -> bool {
@@ -72,42 +96,44 @@ impl Transaction {
     }
 
     pub fn has_failed(&self) -> bool {
-        matches!(self.status, Status::Failed { .. })
+        matches!(self.block, BlockState::Failed { .. })
     }
 
     /// Marks a block as failed.
     pub fn fail(&mut self) {
-        if let Status::Open { is_explicit } = self.status {
-            self.status = Status::Failed { is_explicit };
+        if let BlockState::Open { is_explicit } = self.block {
+            self.block = BlockState::Failed { is_explicit };
         }
     }
 
     /// Opens a failed block again, after ROLLBACK TO.
     pub(super) fn recover(&mut self) {
-        self.status = Status::new(self.block());
+        self.block = BlockState::new(self.block());
     }
 
     /// BEGIN in a pipeline makes the pipeline's earlier statements part of the block.
     pub fn make_explicit(&mut self) {
-        if let Status::Open { is_explicit } | Status::Failed { is_explicit } = &mut self.status {
+        if let BlockState::Open { is_explicit } | BlockState::Failed { is_explicit } =
+            &mut self.block
+        {
             *is_explicit = true;
         }
     }
 
     pub fn is_read_only(&self) -> bool {
-        self.read_only
+        self.is_read_only
     }
 
     pub fn set_read_only(&mut self, read_only: bool) {
-        self.read_only = read_only;
+        self.is_read_only = read_only;
     }
 
     pub fn is_read_committed(&self) -> bool {
-        self.read_committed
+        self.is_read_committed
     }
 
     pub fn set_read_committed(&mut self, read_committed: bool) {
-        self.read_committed = read_committed;
+        self.is_read_committed = read_committed;
     }
 
     /// The value of `now()`; `None` if each statement has its own.
@@ -136,36 +162,6 @@ impl Transaction {
         self.statements += 1;
     }
 
-    pub fn is_writing(&self) -> bool {
-        self.writing
-    }
-
-    /// Makes the running statement record its reads, also in autocommit mode.
-    pub fn begin_writing(&mut self) {
-        self.writing = true;
-    }
-
-    pub fn is_retried(&self) -> bool {
-        self.is_retried
-    }
-
-    /// Notes that the statement runs again if its commit is refused.
-    pub fn allow_retry(&mut self) {
-        self.is_retried = true;
-    }
-
-    pub fn queued(&self) -> Queued {
-        self.queued
-    }
-
-    pub fn set_queued(&mut self, queued: Queued) {
-        self.queued = queued;
-    }
-
-    pub fn is_in_round(&self) -> bool {
-        matches!(self.queued, Queued::InRound { .. })
-    }
-
     /// Refuses all statements in a failed transaction, except those that end it or undo a part.
     pub fn accepts(&self, statement: &Statement) -> Result<()> {
         if self.has_failed() && !ends_transaction(statement) {
@@ -177,7 +173,7 @@ impl Transaction {
 
     /// Refuses a statement that writes in a read-only transaction.
     pub fn check_writable(&self, statement: &str) -> Result<()> {
-        if self.read_only {
+        if self.is_read_only {
             Err(SqlError::new(
                 SqlState::READ_ONLY_SQL_TRANSACTION,
                 format!("cannot execute {statement} in a read-only transaction"),
@@ -201,11 +197,6 @@ impl Transaction {
         } else {
             Err(not_in_block(statement))
         }
-    }
-
-    /// Between statements: whether there is no transaction, or it has failed and has no savepoint.
-    pub fn has_ended(&self) -> bool {
-        self.is_single() || self.has_failed() && !self.savepoints.are_open()
     }
 }
 

@@ -1,11 +1,15 @@
 //! The rows that a transaction has written and not committed yet.
 
+mod load;
+
 use super::Transaction;
 use super::claims::Claim;
 use crate::adapter::read_point::ReadPoint;
-use plan::memory::Pool;
+use load::LoadState;
+use plan::memory::{Pool, Reservation};
 use repr::error::Result;
 use repr::{Diff, Row, ShardId};
+use state::State;
 use state::command::Write;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +25,8 @@ pub const ROW_BYTES: usize = 16;
 pub fn gap() -> (Row, Diff) {
     (Row::empty(), 0)
 }
+
+pub type WritesByShard = BTreeMap<ShardId, ShardWrites>;
 
 /// Pending changes of one shard.
 #[derive(Clone, Debug, Default)]
@@ -60,19 +66,154 @@ impl ShardWrites {
     }
 }
 
-impl Transaction {
+#[derive(Default)]
+pub struct Writes {
+    /// Each savepoint keeps the writes before it.
+    by_shard: WritesByShard,
+    bytes: usize,
+    claims: Vec<Claim>,
+    /// Set by the transaction's first load.
+    loads: Option<LoadState>,
+    /// The memory of the writes, the scratch state and the savepoints.
+    memory: Option<Reservation>,
+}
+
+/// The extent of the writes at one moment, so that later ones can be taken back.
+pub(super) struct WritesMark {
+    tables: Vec<TableLengths>,
+    bytes: usize,
+}
+
+/// The lengths of the lists in [`ShardWrites`].
+struct TableLengths {
+    shard: ShardId,
+    updates: usize,
+    unapplied: usize,
+    loads: usize,
+}
+
+impl Writes {
+    pub(super) fn copy_for_retry(&self) -> Writes {
+        Writes {
+            by_shard: self.by_shard.clone(),
+            bytes: self.bytes,
+            claims: self.claims.clone(),
+            loads: self.loads.clone(),
+            memory: None,
+        }
+    }
+
     /// The writes since the newest savepoint.
-    pub fn writes(&self) -> &BTreeMap<ShardId, ShardWrites> {
-        &self.writes
+    pub fn by_shard(&self) -> &WritesByShard {
+        &self.by_shard
     }
 
     /// The size of all writes that are in memory.
-    pub fn write_bytes(&self) -> usize {
-        self.write_bytes
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 
+    /// Copies of the next unapplied rows of a table, which then count as applied.
+    pub fn next_unapplied(&mut self, shard: ShardId) -> Option<Vec<(Row, Diff)>> {
+        self.by_shard.get_mut(&shard)?.next_unapplied()
+    }
+
+    pub fn remove(&mut self, shard: ShardId) -> Option<ShardWrites> {
+        self.by_shard.remove(&shard)
+    }
+
+    pub fn take(&mut self) -> Vec<Write> {
+        std::mem::take(&mut self.by_shard)
+            .into_iter()
+            .map(|(shard, writes)| writes.into_write(shard))
+            .filter(|w| w.truncate || !w.updates.is_empty())
+            .collect()
+    }
+
+    /// Takes out the writes since the newest savepoint. They still count in [`Writes::bytes`].
+    pub(super) fn set_aside(&mut self) -> WritesByShard {
+        std::mem::take(&mut self.by_shard)
+    }
+
+    pub(super) fn put_back(&mut self, by_shard: WritesByShard) {
+        self.by_shard = by_shard;
+    }
+
+    pub(super) fn set_bytes(&mut self, bytes: usize) {
+        self.bytes = bytes;
+    }
+
+    /// Adds writes that were set aside, and come after the present ones.
+    pub(super) fn join(&mut self, shard: ShardId, mut later: ShardWrites) {
+        let all = self.by_shard.entry(shard).or_default();
+        all.truncate |= later.truncate;
+        all.loads.append(&mut later.loads);
+        // The order of updates does not matter, so copy the shorter list.
+        if all.updates.len() < later.updates.len() {
+            std::mem::swap(&mut all.updates, &mut later.updates);
+        }
+        all.updates.append(&mut later.updates);
+    }
+
+    /// Discards the writes to tables that `scratch` no longer has.
+    pub(super) fn forget_dropped(&mut self, scratch: &State) {
+        self.by_shard
+            .retain(|shard, _| scratch.shard(*shard).is_some());
+    }
+
+    pub(super) fn mark(&self) -> WritesMark {
+        let lengths = self.by_shard.iter().map(|(shard, writes)| TableLengths {
+            shard: *shard,
+            updates: writes.updates.len(),
+            unapplied: writes.unapplied,
+            loads: writes.loads.len(),
+        });
+        WritesMark {
+            tables: lengths.collect(),
+            bytes: self.bytes,
+        }
+    }
+
+    /// No table may have been truncated since the mark.
+    pub(super) fn return_to(&mut self, WritesMark { tables, bytes }: WritesMark) {
+        self.by_shard.retain(|shard, writes| {
+            let Ok(at) = tables.binary_search_by_key(shard, |table| table.shard) else {
+                return false;
+            };
+            writes.loads.truncate(tables[at].loads);
+            writes.updates.truncate(tables[at].updates);
+            writes.unapplied = tables[at].unapplied;
+            true
+        });
+        self.bytes = bytes;
+    }
+
+    /// Writes that the transaction has not locked yet.
+    pub fn claims(&self) -> &[Claim] {
+        &self.claims
+    }
+
+    pub fn add_claims(&mut self, claims: impl IntoIterator<Item = Claim>) {
+        self.claims.extend(claims);
+    }
+
+    /// Claims the keys that these updates of a table change.
+    pub fn claim_updates(&mut self, table: &table_engine::shard::Shard, updates: &[(Row, Diff)]) {
+        Claim::of_updates(table, updates, &mut self.claims);
+    }
+
+    pub(super) fn truncate_claims(&mut self, count: usize) {
+        self.claims.truncate(count);
+    }
+
+    pub fn take_claims(&mut self) -> Vec<Claim> {
+        std::mem::take(&mut self.claims)
+    }
+}
+
+impl Transaction {
     pub fn may_have_written(&self, shard: ShardId) -> bool {
-        self.writes.contains_key(&shard) || self.savepoints.have_writes()
+        self.writes.by_shard.contains_key(&shard) || self.savepoints.have_writes()
     }
 
     /// Whether no statement can have written to the table or used its keys, not even one that was
@@ -91,8 +232,8 @@ impl Transaction {
         new_write_bytes: usize,
         other_bytes: usize,
     ) -> Result<()> {
-        let bytes = self.held_bytes(self.write_bytes + new_write_bytes) + other_bytes;
-        pool.hold(&mut self.memory, bytes)
+        let bytes = self.held_bytes(self.writes.bytes + new_write_bytes) + other_bytes;
+        pool.hold(&mut self.writes.memory, bytes)
     }
 
     /// Adds updates that the scratch state, if there is one, already has.
@@ -101,26 +242,26 @@ impl Transaction {
         assert_eq!(writes.unapplied, 0, "unapplied rows are the last ones");
     }
 
-    /// Adds new rows that reach the scratch state later, through [`Transaction::next_unapplied`].
+    /// Adds new rows that reach the scratch state later, through [`Writes::next_unapplied`].
     pub fn add_unapplied(&mut self, point: &ReadPoint, shard: ShardId, rows: Vec<(Row, Diff)>) {
         // Without a scratch state, these rows would be applied together with all other writes, and
         // once more later.
-        self.scratch.get_or_insert_with(|| Arc::clone(&point.state));
+        self.snapshot.ensure_scratch(point);
         let count = rows.len();
         self.append(shard, rows, false).unapplied += count;
     }
 
-    pub(super) fn append(
+    fn append(
         &mut self,
         shard: ShardId,
         updates: Vec<(Row, Diff)>,
         truncate: bool,
     ) -> &mut ShardWrites {
-        self.write_bytes += bytes_of(&updates);
+        self.writes.bytes += bytes_of(&updates);
         if truncate {
             self.forget_writes(shard);
         }
-        let writes = self.writes.entry(shard).or_default();
+        let writes = self.writes.by_shard.entry(shard).or_default();
         writes.truncate |= truncate;
         if writes.updates.is_empty() {
             writes.updates = updates;
@@ -130,39 +271,18 @@ impl Transaction {
         writes
     }
 
-    /// Copies of the next unapplied rows of a table, which then count as applied.
-    pub fn next_unapplied(&mut self, shard: ShardId) -> Option<Vec<(Row, Diff)>> {
-        self.writes.get_mut(&shard)?.next_unapplied()
+    /// The memory of everything that the transaction holds until it ends.
+    fn held_bytes(&self, write_bytes: usize) -> usize {
+        let copies = 1 + usize::from(self.is_read_back());
+        write_bytes * copies + self.savepoints.bytes()
     }
 
-    pub fn remove_writes(&mut self, shard: ShardId) -> Option<ShardWrites> {
-        self.writes.remove(&shard)
-    }
-
-    pub fn take_writes(&mut self) -> Vec<Write> {
-        std::mem::take(&mut self.writes)
-            .into_iter()
-            .map(|(shard, writes)| writes.into_write(shard))
-            .filter(|w| w.truncate || !w.updates.is_empty())
-            .collect()
-    }
-
-    /// Writes that the transaction has not locked yet.
-    pub fn claims(&self) -> &[Claim] {
-        &self.claims
-    }
-
-    pub fn add_claims(&mut self, claims: impl IntoIterator<Item = Claim>) {
-        self.claims.extend(claims);
-    }
-
-    /// Claims the keys that these updates of a table change.
-    pub fn claim_updates(&mut self, table: &table_engine::shard::Shard, updates: &[(Row, Diff)]) {
-        Claim::of_updates(table, updates, &mut self.claims);
-    }
-
-    pub fn take_claims(&mut self) -> Vec<Claim> {
-        std::mem::take(&mut self.claims)
+    /// Gives memory back that is no longer needed.
+    pub fn shrink(&mut self) {
+        let bytes = self.held_bytes(self.writes.bytes);
+        if let Some(share) = &mut self.writes.memory {
+            share.shrink(bytes);
+        }
     }
 }
 

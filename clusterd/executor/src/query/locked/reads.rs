@@ -58,13 +58,13 @@ impl<'a> LockingQuery<'a> {
         skips: bool,
         fills_limit: bool,
     ) -> LockingQuery<'a> {
-        if txn.is_read_committed() || tables.is_empty() {
+        if txn.status().is_read_committed() || tables.is_empty() {
             return LockingQuery {
                 exec,
                 recording: Recording::Plain,
             };
         }
-        let catalog = txn.view(point).0.catalog();
+        let catalog = txn.snapshot().view(point).0.catalog();
         let is_lookup = matches!(&exec.path, SelectPath::Lookup { .. });
         let takes_first_rows =
             !is_lookup && (fills_limit || Bug::UnfilledLimitAsQueueRead.is_active());
@@ -81,7 +81,7 @@ impl<'a> LockingQuery<'a> {
             .map(|table| table.shard)
             .collect();
         // Other parts of a statement may read the rows by the keys that this query returns.
-        let is_whole_statement = txn.pending().is_none();
+        let is_whole_statement = txn.current().pending().is_none();
         let shares_keys = is_whole_statement
             && matches!(&*tables, [table] if uses_only_key(catalog, exec, table));
         let recording = match &*tables {
@@ -219,19 +219,19 @@ fn can_repeat(
     // Other parts of the statement may read rows by the keys in the answer. Only locked rows cannot
     // change.
     let is_locked = |shard: &ShardId| {
-        let catalog = txn.view(point).0.catalog();
+        let catalog = txn.snapshot().view(point).0.catalog();
         let is_only_use =
             |table: &Table<'_>| table.of.is_alone && !is_below_view(catalog, exec, table.of.table);
         tables
             .iter()
             .any(|table| table.shard == *shard && is_only_use(table))
     };
-    txn.is_block()
+    txn.status().is_block()
         && txn.reads().repeatable_count() < REPEATABLE_MAX
         && !txn.has_own(&exec.shards, point)
         && !exec
             .depends_on
             .iter()
             .any(|id| id.is_system() || is_session_relation(*id))
-        && (txn.pending().is_none() || exec.shards.iter().all(is_locked))
+        && (txn.current().pending().is_none() || exec.shards.iter().all(is_locked))
 }

@@ -34,12 +34,12 @@ pub(super) fn run_action(
     keys: Vec<RemovedKey>,
     point: &ReadPoint,
 ) -> Result<Vec<Row>> {
-    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     let mut left = vec![];
     let Some(link) = Link::named(&catalog, name) else {
         return Ok(left);
     };
-    let (state, ts) = attempt.txn.view(point);
+    let (state, ts) = attempt.txn.snapshot().view(point);
     let state = Arc::clone(state);
     let is_known = link.is_known(point.state.catalog());
     // All rows are found in the state before the first change: keys may change places.
@@ -154,12 +154,12 @@ impl<'a> ChildChanges<'a> {
     }
 
     fn spill(&mut self, attempt: &mut Attempt<'_>) -> Result<()> {
-        if self.bytes < load::CHUNK_BYTES || attempt.txn.is_in_round() {
+        if self.bytes < load::CHUNK_BYTES || attempt.txn.current().is_in_round() {
             return Ok(());
         }
         let shard = self.link.child_table.shard;
         if self.load.is_none() && load::exceeds_memory(attempt, self.point, shard, self.bytes) {
-            if !attempt.txn.is_read_committed() {
+            if !attempt.txn.status().is_read_committed() {
                 attempt.txn.read(Read::Table(shard));
             }
             self.load = Some(load::begin(attempt, self.point, shard, false)?);
@@ -197,7 +197,7 @@ pub(super) fn read_children<'r>(
     link: &Link<'_>,
     rows: impl IntoIterator<Item = &'r Row>,
 ) {
-    if txn.is_read_committed() {
+    if txn.status().is_read_committed() {
         return;
     }
     let shard = link.child_table.shard;

@@ -54,7 +54,7 @@ pub(super) fn remote(
     let store = match place.connection {
         None => Box::new(Files::of(&adapter.config, &adapter.host)?),
         Some(id) => {
-            let state = attempt.txn.view(point).0;
+            let state = attempt.txn.snapshot().view(point).0;
             objects::s3(
                 Options::by_id(adapter.upstream_context(state), id)?,
                 &adapter.host,
@@ -78,7 +78,8 @@ pub(crate) async fn run_copy(
 ) -> Result<Output> {
     // The rows of DELETE ... RETURNING must not be lost with a failed export, so the commit comes
     // after it.
-    let commits_last = matches!(copy.source, CopySource::Statement(_)) && session.txn().is_single();
+    let commits_last =
+        matches!(copy.source, CopySource::Statement(_)) && session.txn().status().is_single();
     if commits_last {
         begin_pipeline(&mut session.attempt());
     }

@@ -42,11 +42,11 @@ impl StatementCache {
         values: &[(Row, SqlType)],
     ) -> Option<&CachedPlan> {
         let cached = self.by_statement.get_mut(&address(&parsed.statement))?;
-        let point = attempt.txn.read_point().cloned()?;
+        let point = attempt.txn.snapshot().read_point().cloned()?;
         let types = values.iter().map(|(_, ty)| ty);
         if !cached
             .scope
-            .is_current(attempt.txn, attempt.txn.view(&point).0.catalog())
+            .is_current(attempt.txn, attempt.txn.snapshot().view(&point).0.catalog())
             || *cached.prepared.source.variables != *variables
             || !types.eq(&cached.prepared.param_types)
         {
@@ -66,7 +66,10 @@ impl StatementCache {
 
     /// Keeps the plan of a query or a DML statement that has just run.
     pub fn insert(&mut self, attempt: &Attempt<'_>, prepared: Arc<Prepared>) {
-        let (None, Some(point)) = (prepared.compiled.plan(), attempt.txn.read_point()) else {
+        let (None, Some(point)) = (
+            prepared.compiled.plan(),
+            attempt.txn.snapshot().read_point(),
+        ) else {
             return;
         };
         // A large plan would hold memory that later statements may need.
@@ -77,7 +80,7 @@ impl StatementCache {
             self.by_statement.clear();
         }
         let cached = CachedPlan {
-            scope: PlanScope::new(attempt.txn, attempt.txn.view(point).0.catalog()),
+            scope: PlanScope::new(attempt.txn, attempt.txn.snapshot().view(point).0.catalog()),
             expression: expression(&prepared),
             prepared,
         };

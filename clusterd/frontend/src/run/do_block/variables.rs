@@ -290,7 +290,14 @@ async fn declared_kinds(
 
 fn has_domain(session: &Session, is_named: impl Fn(&str) -> bool) -> bool {
     let point = known_point(session.adapter(), session.txn());
-    let mut types = session.txn().view(&point).0.catalog().types.iter();
+    let mut types = session
+        .txn()
+        .snapshot()
+        .view(&point)
+        .0
+        .catalog()
+        .types
+        .iter();
     types.any(|ty| ty.as_domain().is_some() && is_named(&ty.name))
 }
 

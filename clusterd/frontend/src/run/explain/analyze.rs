@@ -33,7 +33,7 @@ pub(super) async fn analyze(
     params: &Params,
     point: &ReadPoint,
 ) -> Result<String, Failure> {
-    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     if let Some(maintained) = DataflowObject::of(target) {
         return Ok(of_object(attempt, &catalog, maintained.item(), options).await?);
     }
@@ -86,7 +86,12 @@ async fn of_object(
     };
     let (clusters, id) = (&attempt.adapter.clusters, catalog.dataflow_of(item.id));
     // A dataflow of this transaction starts at COMMIT, and so may its CLUSTER.
-    let measured = if attempt.txn.unreadable().contains(&item.id) {
+    let measured = if attempt
+        .txn
+        .catalog_changes()
+        .unreadable()
+        .contains(&item.id)
+    {
         None
     } else {
         clusters.measure(plan.cluster, id, plan.hash).await?

@@ -57,12 +57,15 @@ impl<'p> DataflowObject<'p> {
         stage: ExplainStage,
         point: &ReadPoint,
     ) -> Result<String> {
-        let (catalog, item) = (&**attempt.txn.view(point).0.catalog(), self.item());
+        let (catalog, item) = (
+            &**attempt.txn.snapshot().view(point).0.catalog(),
+            self.item(),
+        );
         let cluster = item.cluster();
         let cluster = cluster.ok_or_else(|| SqlError::internal("the object has no cluster"))?;
         let (definitions, check) = (ViewDefinitions::default(), plan_check(attempt.cancel));
         let (mir, export) = self.query(catalog);
-        let shard_rows = |id| attempt.txn.view(point).0.shard_rows(id);
+        let shard_rows = |id| attempt.txn.snapshot().view(point).0.shard_rows(id);
         let plan = |catalog: &Catalog| {
             let oracle = oracle_for(item, catalog, &definitions, &check, &shard_rows);
             optimize_dataflow(&item.name, mir.clone(), &export, &oracle, cluster)
@@ -70,7 +73,8 @@ impl<'p> DataflowObject<'p> {
         };
         let (mut catalog, stored) = (catalog.clone(), stored_dataflow(item));
         if stored.is_none() {
-            let policy = ArrangementPolicy::new(attempt.adapter, attempt.txn.view(point).0);
+            let policy =
+                ArrangementPolicy::new(attempt.adapter, attempt.txn.snapshot().view(point).0);
             policy.arrange_for(&mut catalog, item, &plan)?;
         }
         let catalog = &catalog;

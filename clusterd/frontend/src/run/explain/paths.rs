@@ -36,7 +36,7 @@ pub(super) async fn estimated(
         return Ok(String::new());
     };
     let mut paths = estimated_paths(attempt, exec, params, point).await?;
-    let catalog = attempt.txn.view(point).0.catalog();
+    let catalog = attempt.txn.snapshot().view(point).0.catalog();
     // Estimates count the rows that policies and barriers hide.
     let has_barrier = exec
         .depends_on

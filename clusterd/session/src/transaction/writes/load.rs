@@ -1,9 +1,10 @@
 //! Writes of a transaction that are in parts instead of memory (`executor::transaction::load`).
 
-use super::{Transaction, bytes_of};
+use super::{Writes, bytes_of};
 use crate::adapter::Adapter;
 use crate::adapter::lease::ReadLease;
 use crate::adapter::read_point::ReadPoint;
+use crate::transaction::Transaction;
 use host::block_in_place;
 use node::env::Env;
 use node::env::transfer::replicate;
@@ -25,15 +26,27 @@ pub(super) struct LoadState {
     _lease: Option<Arc<ReadLease>>,
 }
 
-impl Transaction {
+impl Writes {
     pub fn has_loads(&self) -> bool {
         self.loads.is_some()
     }
 
+    /// Copies the parts of all loads to other nodes.
+    pub async fn replicate_loads(&mut self, env: &Env) -> Result<()> {
+        let Some(LoadState { holders, .. }) = &mut self.loads else {
+            return Ok(());
+        };
+        let loads = self.by_shard.values().flat_map(|writes| &writes.loads);
+        let parts = loads.flat_map(Forest::parts).cloned().collect();
+        replicate(env, parts, holders).await
+    }
+}
+
+impl Transaction {
     /// Called before a load is written. `lease` holds the history since the read point.
     pub fn begin_load(&mut self, point: &ReadPoint, lease: impl FnOnce() -> ReadLease) {
-        let is_single = self.is_single();
-        self.loads.get_or_insert_with(|| LoadState {
+        let is_single = self.status.is_single();
+        self.writes.loads.get_or_insert_with(|| LoadState {
             checked_at: point.ts,
             holders: Holders::new(),
             _lease: is_single.then(|| Arc::new(lease())),
@@ -48,34 +61,32 @@ impl Transaction {
     /// Moves a block's updates of the writer's table from memory into a load.
     pub fn spill(&mut self, mut writer: LoadWriter) -> Result<()> {
         let shard = writer.shard();
-        let found = self.writes.get_mut(&shard).zip(self.scratch.as_mut());
+        let found = self
+            .writes
+            .by_shard
+            .get_mut(&shard)
+            .zip(self.snapshot.scratch_mut());
         let (writes, scratch) = found.expect("a block's writes are in its scratch state");
         writer.push(&writes.updates)?;
         writes.loads.push(writer.finish()?);
         writes.updates = vec![];
-        Arc::make_mut(scratch).flush_private(shard)
+        scratch.flush_private(shard)
     }
 
     /// Gives back the memory of the writes that were spilled.
     pub fn end_spill(&mut self) {
-        let left = self.writes.values().map(|writes| bytes_of(&writes.updates));
-        self.write_bytes = self.saved_write_bytes() + left.sum::<usize>();
+        let left = self
+            .writes
+            .by_shard
+            .values()
+            .map(|writes| bytes_of(&writes.updates));
+        self.writes.bytes = self.saved_write_bytes() + left.sum::<usize>();
         self.shrink();
     }
 
     /// The size of the writes before the newest savepoint.
     pub fn saved_write_bytes(&self) -> usize {
         self.savepoints.write_bytes()
-    }
-
-    /// Copies the parts of all loads to other nodes.
-    pub async fn replicate_loads(&mut self, env: &Env) -> Result<()> {
-        let Some(LoadState { holders, .. }) = &mut self.loads else {
-            return Ok(());
-        };
-        let loads = self.writes.values().flat_map(|writes| &writes.loads);
-        let parts = loads.flat_map(Forest::parts).cloned().collect();
-        replicate(env, parts, holders).await
     }
 
     /// Takes the loads for the commit, and the other writes to a table if they are as large as a
@@ -86,20 +97,22 @@ impl Transaction {
         me: &catalog::session::Session,
     ) -> Result<Vec<Check>> {
         let files = adapter.env.files();
-        if self.loads.is_none() && self.write_bytes < files.config().load_bytes(true) {
+        if self.writes.loads.is_none() && self.writes.bytes < files.config().load_bytes(true) {
             return Ok(vec![]);
         }
         let latest = adapter.env.storage().view();
         let point = self
-            .read_point
-            .clone()
+            .snapshot
+            .read_point()
+            .cloned()
             .unwrap_or_else(|| crate::adapter::read_point::latest_state(adapter));
-        let state = Arc::clone(self.view(&point).0);
-        let knows_tables = self.scratch.is_some() || self.catalog_ops.is_empty();
-        let checked_at = self.loads.as_ref().map(|loads| loads.checked_at);
+        let state = Arc::clone(self.snapshot.view(&point).0);
+        let knows_tables =
+            self.snapshot.scratch().is_some() || self.catalog_changes.ops().is_empty();
+        let checked_at = self.writes.loads.as_ref().map(|loads| loads.checked_at);
         let checked_at = checked_at.filter(|_| self.references.were_unchecked().is_empty());
         let mut checks = vec![];
-        for (&shard, writes) in &mut self.writes {
+        for (&shard, writes) in &mut self.writes.by_shard {
             let has_parts = state.shard(shard).is_some_and(|shard| shard.has_parts());
             // A load that deletes conflicts with all locked rows.
             let is_unlocked = latest.locks_in_the_way(me, shard, true, &[]).is_empty();
@@ -125,7 +138,7 @@ impl Transaction {
             if !forest.is_empty() {
                 let holders = forest
                     .parts()
-                    .filter_map(|part| self.loads.as_mut()?.holders.remove_entry(&part.id))
+                    .filter_map(|part| self.writes.loads.as_mut()?.holders.remove_entry(&part.id))
                     .collect();
                 checks.push(Check::Loaded(Box::new(Load {
                     shard,

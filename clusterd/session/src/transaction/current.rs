@@ -1,0 +1,117 @@
+//! The part of a transaction's state that concerns only the statement that is running.
+
+use super::copied_keys::CopiedKeys;
+use super::pending::Pending;
+use repr::{Diff, GlobalId, Row};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+#[derive(Default)]
+pub struct CurrentStatement {
+    /// Whether the statement writes. Then its reads must be recorded even in autocommit mode.
+    is_writing: bool,
+    /// Whether this is a single statement that runs again if its commit is refused.
+    is_retried: bool,
+    is_behind: bool,
+    queued: Queued,
+    /// See [`planner::statement::is_session_relation`].
+    computed_rows: BTreeMap<GlobalId, Arc<Vec<(Row, Diff)>>>,
+    /// The changes of a WITH statement. None of its parts sees them.
+    pending: Option<Pending>,
+    /// The origin of the keys that a COPY FROM is writing, for error messages.
+    copied: Option<CopiedKeys>,
+}
+
+/// Whether an autocommit statement has waited in a queue before this attempt, and for what.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Queued {
+    #[default]
+    No,
+    /// The statement has its turn: others that would change the same data wait.
+    Alone,
+    /// The statement has its turn within a round. `shared`: earlier statements of the round have
+    /// written, or later ones will read what this one writes.
+    InRound { shared: bool },
+}
+
+impl CurrentStatement {
+    pub fn is_writing(&self) -> bool {
+        self.is_writing
+    }
+
+    /// Makes the running statement record its reads, also in autocommit mode.
+    pub fn begin_writing(&mut self) {
+        self.is_writing = true;
+    }
+
+    pub fn is_retried(&self) -> bool {
+        self.is_retried
+    }
+
+    /// Notes that the statement runs again if its commit is refused.
+    pub fn allow_retry(&mut self) {
+        self.is_retried = true;
+    }
+
+    pub fn queued(&self) -> Queued {
+        self.queued
+    }
+
+    pub fn set_queued(&mut self, queued: Queued) {
+        self.queued = queued;
+    }
+
+    pub fn is_in_round(&self) -> bool {
+        matches!(self.queued, Queued::InRound { .. })
+    }
+
+    /// Whether the last attempt failed because this node's state was too old.
+    pub fn is_behind(&self) -> bool {
+        self.is_behind
+    }
+
+    pub fn set_behind(&mut self, is_behind: bool) {
+        self.is_behind = is_behind;
+    }
+
+    /// The rows of a relation that the running statement has computed.
+    pub fn computed_rows(&self, relation: GlobalId) -> Option<&Arc<Vec<(Row, Diff)>>> {
+        self.computed_rows.get(&relation)
+    }
+
+    pub fn set_computed_rows(&mut self, relation: GlobalId, rows: Vec<(Row, Diff)>) {
+        self.computed_rows.insert(relation, Arc::new(rows));
+    }
+
+    pub fn forget_computed_rows(&mut self, relation: GlobalId) {
+        self.computed_rows.remove(&relation);
+    }
+
+    /// Holds back all writes until [`CurrentStatement::end_parts`], so that the parts of a WITH
+    /// statement do not see each other's changes.
+    pub fn begin_parts(&mut self) {
+        self.pending = Some(Pending::default());
+    }
+
+    /// Returns the changes of all parts.
+    pub fn end_parts(&mut self) -> Pending {
+        self.computed_rows.clear();
+        self.pending.take().unwrap_or_default()
+    }
+
+    pub fn pending(&self) -> Option<&Pending> {
+        self.pending.as_ref()
+    }
+
+    pub fn pending_mut(&mut self) -> Option<&mut Pending> {
+        self.pending.as_mut()
+    }
+
+    pub fn copied(&self) -> Option<&CopiedKeys> {
+        self.copied.as_ref()
+    }
+
+    pub fn set_copied(&mut self, keys: Option<CopiedKeys>) {
+        self.copied = keys;
+    }
+}
