@@ -160,7 +160,7 @@ pub async fn commit(shared: Shared, life: Arc<Life>, value: i32, txn: Txn) -> St
         history.begin_write(value);
         history.floor()
     };
-    let (told, text) = match on(&life, life.adapter.committer.commit(txn)).await {
+    let (told, text) = match on(&life, life.adapter.committer().commit(txn)).await {
         Some(Ok(Outcome::Committed { ts })) => {
             (WriteOutcome::Committed(ts), "committed".to_owned())
         }
@@ -218,7 +218,7 @@ pub async fn repeat(life: Arc<Life>, txn: Txn) -> String {
 /// A strict SELECT of everything.
 pub async fn read(shared: Shared, life: Arc<Life>) -> String {
     let floor = shared.history().floor();
-    let text = match on(&life, life.adapter.read_points.join()).await {
+    let text = match on(&life, life.adapter.read_points().join()).await {
         None => "connection lost".to_owned(),
         Some(Err(error)) => failed(&error),
         Some(Ok(point)) => seen(&shared, &point.state, point.ts, Some(floor)),
@@ -250,7 +250,7 @@ fn seen(shared: &Shared, state: &State, ts: Timestamp, floor: Option<Timestamp>)
 /// UPDATE counter SET value = value + 1, tried again when somebody was faster.
 pub async fn bump(shared: Shared, life: Arc<Life>) -> String {
     for _ in 0..BUMPS_MAX {
-        let point = match on(&life, life.adapter.read_points.join()).await {
+        let point = match on(&life, life.adapter.read_points().join()).await {
             None => return "connection lost".to_owned(),
             Some(Err(error)) => return failed(&error),
             Some(Ok(point)) => point,
@@ -267,7 +267,7 @@ pub async fn bump(shared: Shared, life: Arc<Life>) -> String {
             writes: vec![write(COUNTER, vec![(row(value), -1), (row(value + 1), 1)])],
             ..txn(&life)
         };
-        let (known, text) = match on(&life, life.adapter.committer.commit(update)).await {
+        let (known, text) = match on(&life, life.adapter.committer().commit(update)).await {
             Some(Ok(Outcome::Conflict { .. })) => continue,
             Some(Ok(Outcome::Committed { .. })) => (Some(true), "committed".to_owned()),
             Some(Ok(other)) => (None, outcome(&other)),

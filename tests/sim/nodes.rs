@@ -377,7 +377,7 @@ impl Sim {
         adapter.serve(&*transport);
         let open = adapter.clone();
         let keep = lease::keep(
-            move |last_ts| open.leases.oldest(last_ts),
+            move |last_ts| open.leases().oldest(last_ts),
             env.clone(),
             gateway,
             host.clock.clone(),
@@ -501,7 +501,7 @@ impl Sim {
     pub fn controller(&self) -> Option<u64> {
         let running = self.running().into_iter();
         let leads = running.filter_map(|(id, life)| {
-            let clusters = &life.adapter.clusters;
+            let clusters = life.adapter.clusters();
             let led = clusters.led();
             let (_, incarnation) = led.iter().find(|(id, _)| *id == DEFAULT_CLUSTER)?;
             let groups = clusters.groups();
@@ -528,7 +528,7 @@ impl Sim {
             loop {
                 let controller = self.controller().and_then(|id| self.life(id).ok());
                 let info = match controller {
-                    Some(life) => life.adapter.clusters.info(DEFAULT_CLUSTER).await,
+                    Some(life) => life.adapter.clusters().info(DEFAULT_CLUSTER).await,
                     None => None,
                 };
                 let ready = info.map_or(0, |info| info.replicas.iter().filter(|r| r.ready).count());

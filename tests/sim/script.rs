@@ -425,7 +425,7 @@ impl Script {
             // yield NODE: it leads no CLUSTER any more.
             "yield" => {
                 let id = self.id(args.next_pos())?;
-                let clusters = self.sim.life(id)?.adapter.clusters.clone();
+                let clusters = self.sim.life(id)?.adapter.clusters().clone();
                 self.sim.within(clusters.hand_over()).await?;
                 let sim = &self.sim;
                 let another = || sim.controller().is_some_and(|leader| leader != id);
@@ -454,8 +454,8 @@ impl Script {
                 let life = self.sim.life(self.id(args.next_pos())?)?;
                 let now = life.env.storage().view().last_ts();
                 match args.next_pos() {
-                    Some("open") => life.adapter.leases.open(1, now),
-                    _ => life.adapter.leases.close(1),
+                    Some("open") => life.adapter.leases().open(1, now),
+                    _ => life.adapter.leases().close(1),
                 }
             }
             "leases" => {
@@ -534,7 +534,10 @@ impl Script {
         }
         let life = self.sim.life(1)?;
         for txn in [client::create_tables(&life), client::create_counter(&life)] {
-            let done = self.sim.within(life.adapter.committer.commit(txn)).await?;
+            let done = self
+                .sim
+                .within(life.adapter.committer().commit(txn))
+                .await?;
             let done = client::outcome(&done.map_err(|error| error.to_string())?);
             (done == "committed").then_some(()).ok_or(done)?;
         }
@@ -707,7 +710,7 @@ impl Script {
             }
             Some("clusters") => {
                 let votes = |life: &Life| {
-                    let groups = life.adapter.clusters.groups();
+                    let groups = life.adapter.clusters().groups();
                     let mut counts = groups.iter().map(|group| group.status.voters.len());
                     counts.any(|count| Some(count) == voters)
                 };

@@ -40,7 +40,7 @@ static ASSETS: [Asset; 4] = [
 
 /// The nonce is for the style sheet that the editor generates.
 pub async fn page(Ready(adapter): Ready) -> Response {
-    let rng = &adapter.host.rng;
+    let rng = &adapter.host().rng;
     let nonce = format!("{:016x}{:016x}", rng.next_u64(), rng.next_u64());
     let policy = format!(
         "default-src 'none'; script-src 'self'; style-src 'self' 'nonce-{nonce}'; img-src 'self' data:; \

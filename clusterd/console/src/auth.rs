@@ -71,7 +71,7 @@ async fn authenticate(
     let _permit = site.request_permit()?;
     let anonymous = web::anonymous_start(&request);
     let body = axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX);
-    let body = host::within(&*adapter.host.clock, BODY_WITHIN, body).await;
+    let body = host::within(&*adapter.host().clock, BODY_WITHIN, body).await;
     let credentials = body.and_then(|body| serde_json::from_slice(&body.ok()?).ok());
     let Some(Credentials {
         user,
@@ -111,6 +111,6 @@ fn cookie(adapter: &Adapter, request: &HeaderMap, value: &str, lifetime: Duratio
 fn cookie_prefix(adapter: &Adapter) -> String {
     format!(
         "clusterd_{:08x}=",
-        adapter.env.storage().view().environment() as u32
+        adapter.env().storage().view().environment() as u32
     )
 }

@@ -38,7 +38,7 @@ pub async fn serve(
             biased;
             () = session.cancel().stopped() => return job.client.local_login().and(Err(SqlError::shutdown())),
             next = scripts.recv() => next,
-            () = host::after(&*session.adapter().host.clock, session.idle_limit()), if is_used => return Err(session.idle_too_long()),
+            () = host::after(&*session.adapter().host().clock, session.idle_limit()), if is_used => return Err(session.idle_too_long()),
         };
         let Some(script) = next else {
             return Ok(());
@@ -105,7 +105,7 @@ async fn run_statements(
             "Watch a query on the page Live, or use psql.",
         ));
     }
-    let clock = &job.client.adapter.host.clock;
+    let clock = &job.client.adapter.host().clock;
     let mut reader = ResultReader::new(ROWS_MAX);
     for statement in statements {
         if job.is_cancelled() {

@@ -58,7 +58,7 @@ impl Job {
         drop(
             client
                 .adapter
-                .host
+                .host()
                 .spawn
                 .spawn("console-job", Box::pin(task)),
         );

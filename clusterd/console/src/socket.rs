@@ -46,7 +46,7 @@ pub async fn upgrade(
         database,
         ..web::anonymous_start(&request)
     };
-    let host = adapter.host.clone();
+    let host = adapter.host().clone();
     websocket::accept(
         &host,
         "console-socket",
@@ -62,7 +62,7 @@ pub async fn upgrade(
                 .await
                 .err()
                 .map(|error| Reply::closed(&error).encode());
-            websocket::close(&adapter.host, &mut stream, last).await;
+            websocket::close(adapter.host(), &mut stream, last).await;
         },
     )
 }
@@ -74,8 +74,8 @@ async fn serve(
     session: Session,
     shared: Arc<Watches>,
 ) -> Result<()> {
-    let clock = &*client.adapter.host.clock;
-    let mut stopping = client.adapter.stopping.clone();
+    let clock = &*client.adapter.host().clock;
+    let mut stopping = client.adapter.stopping().clone();
     let (outbox, mut replies) = mpsc::channel(2);
     let (mut jobs, mut editor_ended) = Jobs::new(Arc::clone(&client), session, outbox, shared);
     let mut heartbeat = clock.sleep(HEARTBEAT_EVERY);
@@ -129,8 +129,8 @@ async fn serve(
 
 fn hello(client: &Client) -> Reply {
     let (node, state) = (
-        client.adapter.env.node(),
-        client.adapter.env.storage().view(),
+        client.adapter.env().node(),
+        client.adapter.env().storage().view(),
     );
     let sql_port = state
         .members()

@@ -108,13 +108,13 @@ async fn poll(job: &JobContext, shared: &SharedWatch, key: &WatchKey) -> Result<
         }
         let mut reply = result.map_or_else(Reply::error, Reply::Result).encode();
         let mut memory = None;
-        if let Err(error) = adapter.memory.hold(&mut memory, reply.len()) {
+        if let Err(error) = adapter.memory().hold(&mut memory, reply.len()) {
             reply = Reply::error(error).encode();
         }
         shared
             .latest
             .send_if_modified(|latest| std::mem::replace(latest, reply) != *latest);
-        adapter.host.clock.sleep(key.interval).await;
+        adapter.host().clock.sleep(key.interval).await;
     }
 }
 

@@ -229,10 +229,10 @@ async fn check_rows(
             .map(|key| keys_of(table)[*key].clone())
             .collect(),
     };
-    index_everywhere(&attempt.adapter.env, &new_keys).await;
+    index_everywhere(attempt.adapter.env(), &new_keys).await;
     let shard = table.shard().and_then(|shard| own.shard(shard));
     if let Some(shard) = shard.filter(|shard| shard.has_parts()) {
-        node::maintenance::add_trees(&attempt.adapter.env, shard.id, &own.wanted_trees(shard))
+        node::maintenance::add_trees(attempt.adapter.env(), shard.id, &own.wanted_trees(shard))
             .await?;
     }
     Ok(())

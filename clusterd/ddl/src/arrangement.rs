@@ -160,7 +160,7 @@ impl<'a> ArrangementPolicy<'a> {
         let (catalog, cluster) = (self.state.catalog(), index.plan.cluster);
         let limit = match catalog.pool_size(cluster) {
             Some(size) => size.node_memory_limit_bytes(),
-            None => self.adapter.clusters.memory_limit_bytes(),
+            None => self.adapter.clusters().memory_limit_bytes(),
         };
         self.table_bytes(index) / u64::from(catalog.processes_of(cluster)) <= limit / MEMORY_FACTOR
     }

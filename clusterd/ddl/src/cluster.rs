@@ -23,10 +23,10 @@ pub(super) fn create_cluster(
     create: &CreateClusterPlan,
     catalog: &Catalog,
 ) -> Result<Vec<CatalogOp>> {
-    let state = attempt.adapter.env.storage().view();
+    let state = attempt.adapter.env().storage().view();
     check_nodes(&state, &create.placement)?;
     let id = ClusterId(catalog.next_id);
-    let old = ClusterSettings::empty(attempt.adapter.config.workers);
+    let old = ClusterSettings::empty(attempt.adapter.config().workers);
     let options = ResourceOptions {
         size: create.size.as_deref().map(Some),
         processes: create.processes,
@@ -66,7 +66,7 @@ pub(super) fn alter_cluster(
     catalog: &Catalog,
 ) -> Result<Vec<CatalogOp>> {
     let known = cluster(catalog, alter.id)?;
-    let state = adapter.env.storage().view();
+    let state = adapter.env().storage().view();
     if let Some(nodes) = &alter.placement {
         check_nodes(&state, nodes)?;
     }
@@ -197,8 +197,8 @@ fn keep_best(
     count: usize,
     placement: &BTreeSet<NodeId>,
 ) {
-    let state = adapter.env.storage().view();
-    let stays = |node: &NodeId| allows(placement, *node) && !adapter.env.is_silent(*node);
+    let state = adapter.env().storage().view();
+    let stays = |node: &NodeId| allows(placement, *node) && !adapter.env().is_silent(*node);
     let goes = |replica: &ReplicaId| {
         let hosts = state.members().replica_nodes(id, *replica);
         hosts.is_empty() || !hosts.iter().all(stays)

@@ -44,8 +44,8 @@ pub(super) async fn put_external(
             check_key_secret(&external.name, &value)?;
         }
         has_key(attempt.adapter).await?;
-        let keys = attempt.adapter.keys.get().ok_or_else(no_key)?;
-        let state = attempt.adapter.env.storage().view();
+        let keys = attempt.adapter.keys().ok_or_else(no_key)?;
+        let state = attempt.adapter.env().storage().view();
         let sealed = keys.seal(&state, &external.purpose(), &value);
         let sealed = sealed.map_err(|error| no_key().with_detail(error.to_string()))?;
         external.kind = ExternalKind::Secret(sealed);
@@ -62,7 +62,7 @@ pub(super) fn check_rule_key(adapter: &Adapter, catalog: &Catalog, rule: &LoginR
     let Some(secret) = key_secret(rule).and_then(|id| catalog.externals.get(id)) else {
         return Ok(());
     };
-    let sealed = adapter.keys.get().zip(secret.as_secret());
+    let sealed = adapter.keys().zip(secret.as_secret());
     let value = sealed.and_then(|(keys, sealed)| keys.open(&secret.purpose(), sealed).ok());
     value.map_or(Ok(()), |value| check_key_secret(&secret.name, &value))
 }
@@ -100,7 +100,7 @@ fn secret_value(
 
 /// Waits until the environment has a key for secrets.
 async fn has_key(adapter: &Adapter) -> Result<()> {
-    let storage = adapter.env.storage();
+    let storage = adapter.env().storage();
     let mut applied = storage.watch_applied();
     let has_one = async {
         while storage.view().members().keys().current == 0 && applied.changed().await.is_ok() {}
@@ -108,7 +108,7 @@ async fn has_key(adapter: &Adapter) -> Result<()> {
     tokio::select! {
         biased;
         () = has_one => Ok(()),
-        () = adapter.host.clock.sleep(KEY_WITHIN) => Err(no_key()),
+        () = adapter.host().clock.sleep(KEY_WITHIN) => Err(no_key()),
     }
 }
 

@@ -59,7 +59,7 @@ pub(crate) async fn try_connection(
     )?;
     await_upstream(
         attempt.cancel,
-        options.try_login(&attempt.adapter.host.clock),
+        options.try_login(&attempt.adapter.host().clock),
     )
     .await
 }
@@ -135,7 +135,7 @@ pub(crate) async fn create_sink(
             table.replaces_rows |= exists;
             await_upstream(
                 attempt.cancel,
-                postgres::check_sink(outside, &table, &attempt.adapter.host.clock),
+                postgres::check_sink(outside, &table, &attempt.adapter.host().clock),
             )
             .await?
         }

@@ -210,7 +210,7 @@ async fn add_changes(
         alter_sequence(attempt.adapter, attempt.txn, alter).await?;
     }
     if let DdlPlan::Role(role) = plan
-        && let Some(token) = role.new_token(attempt.adapter.env.wall_us())
+        && let Some(token) = role.new_token(attempt.adapter.env().wall_us())
         && let Some(desc) = role.desc()
     {
         return Ok(role::create_access_token(attempt, token, desc, point)?);
@@ -414,7 +414,7 @@ fn catalog_ops(
             if drop.force {
                 let databases = drop.databases.iter();
                 let databases = databases.filter_map(|id| catalog.databases.get(id));
-                databases.for_each(|d| attempt.adapter.sessions.end_in_database(&d.name));
+                databases.for_each(|d| attempt.adapter.sessions().end_in_database(&d.name));
             } else {
                 check_databases_unused(attempt.adapter, catalog, &drop.databases)?;
             }
@@ -515,7 +515,7 @@ fn check_databases_unused(
 ) -> Result<()> {
     let databases = databases.iter();
     for database in databases.filter_map(|id| catalog.databases.get(id)) {
-        let sessions = adapter.sessions.known();
+        let sessions = adapter.sessions().known();
         let inside = sessions
             .iter()
             .filter(|s| s.is_client && s.database == database.name);
@@ -554,7 +554,7 @@ async fn alter_sequence(
     }
     // Numbers that are reserved but unused would be skipped.
     if txn.sequences().position(id).is_none() {
-        adapter.sequences.release(id).await;
+        adapter.sequences().release(id).await;
     }
     let position = sequence_position(adapter, txn, id);
     let position = position.ok_or_else(SqlError::conflict)?;

@@ -188,7 +188,7 @@ impl Drop for BuildOwner {
             // The commit is refused if the replacement has already ended.
             let _ = adapter.commit_own(vec![end], vec![]).await;
         };
-        let spawn = &self.adapter.host.spawn;
+        let spawn = &self.adapter.host().spawn;
         drop(spawn.spawn("abandon-replacement", Box::pin(abandon)));
     }
 }

@@ -109,7 +109,7 @@ pub(super) fn create_access_token(
     check_level(point.state.catalog(), Feature::AccessControl, STATEMENT)?;
     // COMMIT may run the statements of a block again, which would draw another one.
     attempt.txn.status().check_alone(STATEMENT)?;
-    let (text, hash) = login::token::generate(&*attempt.adapter.host.rng);
+    let (text, hash) = login::token::generate(&*attempt.adapter.host().rng);
     let token = Some(token);
     add_ops(
         attempt,
@@ -132,9 +132,9 @@ fn warn_of_logins(
     let Some(first) = catalog.role(DEFAULT_ROLE).map(|role| &role.name) else {
         return;
     };
-    let is_trusted = adapter.policy.trusts(catalog, Some(DEFAULT_ROLE));
+    let is_trusted = adapter.policy().trusts(catalog, Some(DEFAULT_ROLE));
     let (is_first, is_given) = (change.role.id == DEFAULT_ROLE, change.password.is_some());
-    let message = match (is_first, adapter.config.insecure) {
+    let message = match (is_first, adapter.config().insecure) {
         (false, true) if is_given && is_trusted => {
             format!("clients still log in as \"{first}\" without a password")
         }
@@ -177,10 +177,10 @@ fn role_details(
     let is_first = change.password.is_some() && change.role.id == DEFAULT_ROLE;
     if is_own && details.password != catalog.access.of(change.role.id).password {
         let password = details.password.clone();
-        attempt.adapter.sessions.accept(attempt.key(), password);
+        attempt.adapter.sessions().accept(attempt.key(), password);
     } else if is_first && let Some(own) = own {
         let password = catalog.access.of(own.id).password.clone();
-        attempt.adapter.sessions.accept(attempt.key(), password);
+        attempt.adapter.sessions().accept(attempt.key(), password);
     }
     if let Some(setting) = &change.setting {
         change_setting(attempt.context, &mut details.settings, setting)?;

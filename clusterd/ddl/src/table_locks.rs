@@ -133,7 +133,7 @@ pub(super) async fn lock_and_advance(
             .filter_map(|lock| lock.object.shard()),
     );
     if lock_relations(attempt, point, locks).await? {
-        let latest = attempt.adapter.env.storage().view();
+        let latest = attempt.adapter.env().storage().view();
         if tables
             .into_iter()
             .filter_map(|shard| latest.shard(shard))

@@ -105,7 +105,7 @@ async fn lock_one(
     action: LockAction,
 ) -> Result<bool, Failure> {
     let is_held = {
-        let view = attempt.adapter.env.storage().view();
+        let view = attempt.adapter.env().storage().view();
         let asked = scope == LockScope::Transaction
             || attempt.durable_locks().has_asked_for((object, mode));
         asked && view.locks().holds(&identity(attempt), &object, mode, scope)
@@ -121,7 +121,7 @@ async fn lock_one(
     };
     // A queue may have many jobs that others have locked. Asking for each would be a write.
     if action == LockAction::TryLock && attempt.running().knows_locks() {
-        let view = attempt.adapter.env.storage().view();
+        let view = attempt.adapter.env().storage().view();
         if !view.locks().free_for(&identity(attempt))(&target) {
             return Ok(false);
         }

@@ -91,7 +91,10 @@ pub(crate) fn system_relation(
             reader: reader.map(|_| attempt.context.role().to_owned()),
         };
         let compute = || counted(system_catalog::rows(id, &ctx).unwrap_or_default());
-        return Ok(attempt.adapter.system_relations.get(catalog, seen, compute));
+        return Ok(attempt
+            .adapter
+            .system_relations()
+            .get(catalog, seen, compute));
     }
     let rows = match system_catalog::rows(id, &ctx) {
         Some(rows) => rows,
@@ -132,9 +135,9 @@ fn node_rows(
         "pg_stat_statements" => statements::pg_stat_statements(attempt, &mut table)?,
         "pg_stat_progress_copy" => progress::copies(attempt, &mut table)?,
         "mz_load_progress" => progress::loads(attempt, &mut table)?,
-        "mz_table_storage" => storage::tables(&attempt.adapter.env, &mut table),
-        "mz_parts" => storage::parts(&attempt.adapter.env, attempt.reports(), &mut table),
-        "mz_view_storage" => storage::views(&attempt.adapter.env, attempt.reports(), &mut table),
+        "mz_table_storage" => storage::tables(attempt.adapter.env(), &mut table),
+        "mz_parts" => storage::parts(attempt.adapter.env(), attempt.reports(), &mut table),
+        "mz_view_storage" => storage::views(attempt.adapter.env(), attempt.reports(), &mut table),
         "mz_node_storage" => storage::nodes(attempt.reports(), &mut table),
         "mz_view_errors" => view_errors::rows(attempt.reports(), catalog, &mut table),
         "mz_events" => events::events(attempt, &mut table)?,
@@ -209,14 +212,14 @@ fn node_rows(
         "pg_locks" => {
             // Locks do not wait for commits: the transaction's own snapshot has old ones.
             locks::pg_locks(
-                &attempt.adapter.env.storage().view(),
+                &attempt.adapter.env().storage().view(),
                 &attempt.reports().locks,
                 catalog,
                 &mut table,
             );
         }
         "mz_lock_waits" => locks::waits(
-            &attempt.adapter.env.storage().view(),
+            &attempt.adapter.env().storage().view(),
             &attempt.reports().locks,
             &mut table,
         ),
@@ -289,7 +292,7 @@ fn frontier_rows(adapter: &Adapter, catalog: &Catalog, view: &TableView, table: 
         ]);
     }
     let objects = node::served_objects(catalog);
-    for (cluster, id, frontier) in adapter.clusters.frontiers() {
+    for (cluster, id, frontier) in adapter.clusters().frontiers() {
         let Some(object) = objects.get(&id) else {
             continue;
         };
@@ -314,6 +317,6 @@ pub fn latest_names(attempt: &Attempt<'_>, desc: &RelationDesc) -> Option<Arc<dy
         Some(scratch) => attempt.context.names_for(desc, scratch.catalog()),
         None => attempt
             .context
-            .names_for(desc, attempt.adapter.env.storage().view().catalog()),
+            .names_for(desc, attempt.adapter.env().storage().view().catalog()),
     }
 }

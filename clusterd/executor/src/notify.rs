@@ -87,14 +87,14 @@ pub async fn begin_to_listen(
         Listening::To(channel) => Some(channel),
         Listening::NoMore(_) => None,
     });
-    let notification_hub = attempt.adapter.notification_hub.clone();
+    let notification_hub = attempt.adapter.notification_hub().clone();
     let known = notification_hub.channels(attempt.key().number);
     let new: Vec<String> = channels.filter(|c| !known.contains(c)).cloned().collect();
     if new.is_empty() {
         return Ok(new);
     }
     // Apply all earlier commits first: this session must not get their notifications.
-    attempt.adapter.read_points.join().await?;
+    attempt.adapter.read_points().join().await?;
     let database = own_database(attempt)?;
     attempt.open_inbox();
     for channel in &new {
@@ -110,7 +110,7 @@ pub fn settle_listening(
     begun: Vec<String>,
     committed: bool,
 ) {
-    let (notification_hub, number) = (&attempt.adapter.notification_hub, attempt.key().number);
+    let (notification_hub, number) = (attempt.adapter.notification_hub(), attempt.key().number);
     if !committed {
         for channel in begun {
             notification_hub.unlisten(number, Some(&channel));

@@ -79,11 +79,11 @@ impl Preparer<'_> {
         if needs_read_point(&source.statement) {
             self.attempt.context.check_role(catalog)?;
         }
-        self.attempt.adapter.metrics.plans.inc();
+        self.attempt.adapter.metrics().plans.inc();
         let long = source.text.len() > INLINE_TEXT_BYTES;
         // Read before planning: if the set of usable indexes changes meanwhile, the statement is
         // planned again.
-        let indexes_version = self.attempt.adapter.clusters.indexes_version();
+        let indexes_version = self.attempt.adapter.clusters().indexes_version();
         let plan = |values: &StatementValues<'_>| {
             let (plan, needs, params, reads_clock) = plan_source(&source, values)?;
             let param_types = params.finish()?;
@@ -244,7 +244,7 @@ impl Preparer<'_> {
 
     /// Whether the usable indexes are the same as when the plan was made.
     pub fn has_same_indexes(self, prepared: &Prepared) -> bool {
-        prepared.indexes_version == self.attempt.adapter.clusters.indexes_version()
+        prepared.indexes_version == self.attempt.adapter.clusters().indexes_version()
     }
 
     /// Error 42P02 with the position of the first parameter: the simple protocol has no parameter

@@ -589,7 +589,7 @@ async fn run_effect(
             if seconds > 0.0 {
                 let time = Duration::from_secs_f64(seconds.min(1e9));
                 let _waiting = attempt.activity().waiting(Wait::Sleep);
-                attempt.adapter.host.clock.sleep(time).await;
+                attempt.adapter.host().clock.sleep(time).await;
             }
             Ok(())
         }
@@ -600,7 +600,7 @@ async fn run_effect(
                 pid: attempt.key().pid,
                 ts,
             };
-            attempt.adapter.exported.lock().insert(id, point);
+            attempt.adapter.export_snapshot(id, point);
             attempt.txn.snapshot_mut().note_exported(id);
             Ok(())
         }
@@ -618,7 +618,7 @@ pub async fn as_of_timestamp(
     point: &ReadPoint,
 ) -> Result<Timestamp> {
     let ts = as_of_time(context, as_of, params, point)?;
-    adapter.env.wait_for_named_time(ts).await?;
+    adapter.env().wait_for_named_time(ts).await?;
     Ok(ts)
 }
 
@@ -687,7 +687,7 @@ async fn read_failure(
     let is_gone = error.kind().is_not_there() || error.kind() == ErrorKind::OutOfMemory;
     // The index's dataflow was given up or no longer runs. Plan again without the index: its
     // relation has the same rows.
-    if (is_gone || has_no_replica) && attempt.adapter.clusters.lose_index(export) {
+    if (is_gone || has_no_replica) && attempt.adapter.clusters().lose_index(export) {
         return Failure::PlanOutdated(with_object_names(error, catalog));
     }
     peek_failure(attempt.adapter, attempt.context, error, exec, point, as_of).await
@@ -767,7 +767,7 @@ async fn is_outdated(
         // The query will be computed on this node. Do not wait for a majority: there may be
         // none.
         latest_state(adapter)
-    } else if let Ok(point) = adapter.read_points.join().await {
+    } else if let Ok(point) = adapter.read_points().join().await {
         point
     } else {
         return false;
@@ -802,7 +802,7 @@ fn check_definitions(
 /// Makes an autocommit statement queue behind those that wait to change what it reads. If it
 /// overtook them, they would conflict again.
 pub fn check_queues(adapter: &Adapter, txn: &Transaction) -> Result<(), Failure> {
-    let fair = &adapter.fair;
+    let fair = adapter.fair();
     let is_new = txn.status().is_single() && txn.current().queued() == Queued::No;
     if !fair.is_busy() || !txn.current().is_writing() || !is_new {
         return Ok(());
@@ -836,7 +836,7 @@ pub fn chosen_view(
     point: &ReadPoint,
 ) -> Result<TableView, Failure> {
     let (planned, _) = txn.snapshot().view(point);
-    let state = adapter.env.storage().view();
+    let state = adapter.env().storage().view();
     for shard in shards {
         let (Some(planned), Some(now)) = (planned.shard(*shard), state.shard(*shard)) else {
             continue;

@@ -49,7 +49,7 @@ pub async fn wait_for_sources(
             .unwrap_or(NO_TIMEOUT),
     );
     let waits = sources.iter().map(|(source, tables)| async move {
-        host::within(&*adapter.host.clock, limit, wait_for(adapter, *source, tables, limit)).await.unwrap_or_else(|| {
+        host::within(&*adapter.host().clock, limit, wait_for(adapter, *source, tables, limit)).await.unwrap_or_else(|| {
             let message = format!("canceling statement because source \"{}\" has not caught up within real_time_recency_timeout", name_of(catalog, *source));
             Err(SqlError::new(SqlState::QUERY_CANCELED, message).with_hint(STATUS_HINT))
         })
@@ -96,12 +96,12 @@ async fn wait_for(
     tables: &[GlobalId],
     limit: Duration,
 ) -> Result<()> {
-    let current = || runner_of(&adapter.env.storage().view(), source, tables);
+    let current = || runner_of(&adapter.env().storage().view(), source, tables);
     loop {
         if let Some(runner) = current()? {
             let replaced = async {
                 while current() == Ok(Some(runner)) {
-                    adapter.host.clock.sleep(POLL_PERIOD).await;
+                    adapter.host().clock.sleep(POLL_PERIOD).await;
                 }
             };
             let is_confirmed = tokio::select! {
@@ -110,13 +110,13 @@ async fn wait_for(
                 () = replaced => continue,
             };
             if is_confirmed
-                && runner_of(&adapter.read_points.join().await?.state, source, tables)?
+                && runner_of(&adapter.read_points().join().await?.state, source, tables)?
                     == Some(runner)
             {
                 return Ok(());
             }
         }
-        adapter.host.clock.sleep(POLL_PERIOD).await;
+        adapter.host().clock.sleep(POLL_PERIOD).await;
     }
 }
 

@@ -93,7 +93,7 @@ pub(super) async fn catch_up(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
     let point = attempt.txn.snapshot().read_point();
     let is_new = attempt.txn.status().is_single() && point.is_some_and(ReadPoint::is_confirmed);
     if !is_new && !is_only_node(attempt.adapter) {
-        attempt.adapter.read_points.join().await?;
+        attempt.adapter.read_points().join().await?;
     }
     attempt.running_mut().note_locks_known();
     Ok(())
@@ -110,14 +110,14 @@ pub async fn copied_rows(
     point: &ReadPoint,
 ) -> Result<Vec<Row>, Failure> {
     if !is_only_node(attempt.adapter) {
-        attempt.adapter.read_points.join().await?;
+        attempt.adapter.read_points().join().await?;
     }
     complete_rows(attempt, calls, rows, Some(table), params, point).await
 }
 
 /// Whether this is the only member of ENV's group: then nothing happens that it has not applied.
 fn is_only_node(adapter: &Adapter) -> bool {
-    let status = adapter.env.group().status();
+    let status = adapter.env().group().status();
     let status = status.borrow();
     status.voters.len() == 1 && status.members.len() <= 1
 }
@@ -146,15 +146,15 @@ async fn complete_rows(
         check_sequence(attempt, sequence, NEXT, &calls.catalog, written)?;
     }
     {
-        let view = attempt.adapter.env.storage().view();
+        let view = attempt.adapter.env().storage().view();
         attempt
             .numbers_mut()
             .forget_before(|id| view.sequence(id).map(|value| value.set_at));
     }
-    if attempt.adapter.sequences.draws_at_leader() {
+    if attempt.adapter.sequences().draws_at_leader() {
         let mut counts = Box::pin(demand::count_numbers(&calls, &rows)).await;
         counts.retain(|id, _| {
-            attempt.adapter.sequences.is_ordered(*id)
+            attempt.adapter.sequences().is_ordered(*id)
                 && attempt.txn.sequences().position(*id).is_none()
                 && !attempt.txn.sequences().is_undecided(*id)
                 && check_sequence(attempt, *id, NEXT, &calls.catalog, written).is_ok()
@@ -341,7 +341,7 @@ async fn run_sequence_call(
         }
         SequenceCall::Reached { sequence } => {
             find_sequence(catalog, id(sequence))?;
-            attempt.adapter.sequences.refresh_positions().await;
+            attempt.adapter.sequences().refresh_positions().await;
             let position = sequence_position(attempt.adapter, attempt.txn, id(sequence));
             let position = position.filter(|position| position.is_called);
             Ok(position.map(|position| position.last_value))
@@ -371,13 +371,13 @@ async fn run_sequence_call(
 pub async fn forget_overtaken_numbers(attempt: &mut Attempt<'_>) {
     let adapter = attempt.adapter;
     if attempt.numbers().has_taken() {
-        adapter.sequences.refresh_positions().await;
+        adapter.sequences().refresh_positions().await;
     }
     attempt.numbers_mut().forget_overtaken(|id| {
-        let view = adapter.env.storage().view();
+        let view = adapter.env().storage().view();
         Some(
             adapter
-                .sequences
+                .sequences()
                 .position(id, view.sequence(id)?)
                 .last_value,
         )
@@ -417,7 +417,7 @@ async fn take_numbers(
     attempt.txn.status().check_writable("nextval()")?;
     let (item, sequence) = find_sequence(catalog, id)?;
     check_decided(attempt.txn, id)?;
-    let Some(reply) = attempt.adapter.sequences.take(id, wanted as u64) else {
+    let Some(reply) = attempt.adapter.sequences().take(id, wanted as u64) else {
         let drawn = draw_at_leader(attempt.adapter, attempt.numbers_mut(), item, sequence);
         return Box::pin(drawn).await;
     };
@@ -444,7 +444,7 @@ async fn draw_at_leader(
     sequence: &Sequence,
 ) -> Result<(), Failure> {
     let draws = numbers.draws(item.id);
-    let results = adapter.sequences.draw(draws.clone()).await?;
+    let results = adapter.sequences().draw(draws.clone()).await?;
     for ((id, _), drawn) in draws.into_iter().zip(results) {
         match drawn {
             Drawn::Numbers(ranges) => ranges.into_iter().for_each(|range| numbers.add(id, range)),
@@ -515,7 +515,7 @@ async fn commit_position(
     item: &Item,
     to: SequencePosition,
 ) -> Result<(), Failure> {
-    (attempt.adapter.sequences).overlook_setval(attempt.txn.sequences_mut());
+    (attempt.adapter.sequences()).overlook_setval(attempt.txn.sequences_mut());
     let txn = Txn {
         token: attempt.next_token(),
         // The numbers that the transaction has got so far are valid until now.
@@ -535,7 +535,7 @@ async fn commit_position(
     };
     // The log decides the outcome, so the statement cannot be cancelled now.
     let committing = attempt.cancel.commit();
-    let outcome = attempt.adapter.committer.commit(txn).await;
+    let outcome = attempt.adapter.committer().commit(txn).await;
     drop(committing);
     match outcome.map_err(Failure::Final)? {
         Outcome::Committed { ts } => {
@@ -544,7 +544,7 @@ async fn commit_position(
         }
         Outcome::CatalogMoved | Outcome::SequenceMoved { .. } => Err(Failure::CatalogMoved),
         other => {
-            let state = attempt.adapter.env.storage().view();
+            let state = attempt.adapter.env().storage().view();
             Err(Failure::Rejected(rejection::rejection(
                 attempt.context,
                 attempt.txn,
@@ -564,9 +564,9 @@ pub fn sequence_position(
     if let Some(own) = txn.sequences().position(id) {
         return Some(own);
     }
-    let view = adapter.env.storage().view();
+    let view = adapter.env().storage().view();
     let value = view.sequence(id)?;
-    Some(adapter.sequences.position(id, value))
+    Some(adapter.sequences().position(id, value))
 }
 
 fn value_of(expr: &ScalarExpr, row: &Row, ctx: &EvalCtx) -> Result<Row, SqlError> {

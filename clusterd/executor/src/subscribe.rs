@@ -110,9 +110,9 @@ pub async fn subscribe(
             None,
         ));
     }
-    attempt.adapter.env.wait_for_named_time(as_of).await?;
+    attempt.adapter.env().wait_for_named_time(as_of).await?;
     // Taken before the tables are read, so that their history is not compacted in the meantime.
-    let _lease = attempt.adapter.leases.subscribe(as_of);
+    let _lease = attempt.adapter.leases().subscribe(as_of);
     let may_be_wrong =
         |item: &Item| item.plan().is_some() && catalog.replans.may_be_wrong(item.id, catalog.level);
     let stages = Stages {
@@ -281,7 +281,7 @@ async fn begin(
 ) -> Result<Beginning, Failure> {
     let (catalog, latest, mut interval) = (
         point.state.catalog(),
-        attempt.adapter.env.storage().view(),
+        attempt.adapter.env().storage().view(),
         config.interval,
     );
     let as_of = interval.as_of;

@@ -520,7 +520,7 @@ impl Connection {
                 biased;
                 count = read => count?,
                 () = self.session.cancel().stopped() => return Err(CloseReason::Fatal(self.session.cancel().stop_reason().into())),
-                () = after(&*self.session.adapter().host.clock, idle_limit) => return Err(CloseReason::Fatal(self.session.idle_too_long())),
+                () = after(&*self.session.adapter().host().clock, idle_limit) => return Err(CloseReason::Fatal(self.session.idle_too_long())),
             };
             if count == 0 {
                 return Ok(None);
@@ -837,7 +837,7 @@ impl Connection {
                 biased;
                 count = read => count?,
                 () = self.session.cancel().stopped() => 0,
-                () = self.session.adapter().host.clock.sleep(SYNC_WITHIN) => 0,
+                () = self.session.adapter().host().clock.sleep(SYNC_WITHIN) => 0,
             };
             if count == 0 {
                 return Ok(false);

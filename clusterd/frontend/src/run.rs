@@ -50,12 +50,12 @@ pub(crate) async fn run(
     params: &Params,
 ) -> Result<Output> {
     statements::begin(session, &prepared.source);
-    let began = session.adapter().host.clock.now();
+    let began = session.adapter().host().clock.now();
     let mut result = run_nested(session, Arc::clone(&prepared), params).await;
-    let took = session.adapter().host.clock.now().since(began);
+    let took = session.adapter().host().clock.now().since(began);
     session
         .adapter()
-        .metrics
+        .metrics()
         .statement_seconds
         .observe(took.as_secs_f64());
     statements::finish(session, &prepared.source, took, result.as_mut().ok());
@@ -74,7 +74,7 @@ async fn run_nested(
         let done = do_block::run_do(session, block).await;
         return done.map_err(|error| secrecy::without_secrets(error, &prepared.source.text));
     }
-    session.adapter().metrics.statements.inc();
+    session.adapter().metrics().statements.inc();
     if let Some(advice) = prepared.advice {
         session.messages_mut().notice(repr::Notice::plain(advice));
     }
@@ -101,7 +101,7 @@ async fn run_nested(
         result => result,
     };
     let result = result.map_err(|error| {
-        let named = with_index_name(session.adapter().env.storage().view().catalog(), &error);
+        let named = with_index_name(session.adapter().env().storage().view().catalog(), &error);
         without_hidden_values(&session.attempt(), named.unwrap_or(error))
     });
     match result {

@@ -223,7 +223,7 @@ impl Nodes {
     /// leader and the third node.
     async fn led_apart(&self) -> (&Node, &Node, &Node) {
         let first = &self.nodes[0];
-        let env_leader = || first.adapter.env.leader().expect("ENV has a leader");
+        let env_leader = || first.adapter.env().leader().expect("ENV has a leader");
         let elsewhere = async || {
             let (leader, _) = self.leader(DEFAULT_CLUSTER, first).await;
             if leader.id == env_leader() {
@@ -513,7 +513,7 @@ async fn a_cluster_with_one_replica_is_read_from_everywhere_and_handed_over() {
         "create materialized view m in cluster c as select k, v from t",
     )
     .await;
-    let cluster = nodes.nodes[0].adapter.env.storage().view();
+    let cluster = nodes.nodes[0].adapter.env().storage().view();
     let cluster = cluster.catalog().cluster_by_name("c").expect("created").id;
     for reader in &nodes.nodes {
         // The result exceeds one message, both from the replica to the leader and from there to the
@@ -600,7 +600,7 @@ async fn a_leader_elected_out_of_sight_of_the_environment_rebuilds_nothing_and_g
     assert_eq!(elected, Some(blind.id));
     until("it transfers its leadership", async || {
         // On a busy machine ENV may elect another leader, which this node can reach.
-        let sees = leader.adapter.env.leader() == Some(leader.id);
+        let sees = leader.adapter.env().leader() == Some(leader.id);
         let info = leader.clusters.info(DEFAULT_CLUSTER).await;
         info.is_some_and(|info| info.leader != blind.id || sees)
     })
@@ -689,7 +689,7 @@ async fn a_group_that_cannot_elect_a_leader_is_replaced_and_keeps_the_dataflows(
     for node in &nodes.nodes {
         assert_eq!(number(node, "select n from m").await, 0);
     }
-    let env_leader = first.adapter.env.leader().expect("ENV has a leader");
+    let env_leader = first.adapter.env().leader().expect("ENV has a leader");
     let (mut others, lost): (Vec<&Node>, Vec<&Node>) = nodes
         .nodes
         .iter()
@@ -700,18 +700,18 @@ async fn a_group_that_cannot_elect_a_leader_is_replaced_and_keeps_the_dataflows(
     };
     let created = first.clusters.dataflows_created();
     let before =
-        env.adapter.env.storage().view().members().placements()[&DEFAULT_CLUSTER].incarnation;
+        env.adapter.env().storage().view().members().placements()[&DEFAULT_CLUSTER].incarnation;
     nodes.net.crash(lost.id);
     let placement = Placement {
         incarnation: before + 1,
         voters: [lost.id].into(),
         ..Placement::clone(
-            &env.adapter.env.storage().view().members().placements()[&DEFAULT_CLUSTER],
+            &env.adapter.env().storage().view().members().placements()[&DEFAULT_CLUSTER],
         )
     };
     let cluster = DEFAULT_CLUSTER;
     let place = Command::Place { cluster, placement };
-    drop(env.adapter.env.propose(&place).await.expect("committed"));
+    drop(env.adapter.env().propose(&place).await.expect("committed"));
     until("another group leads", async || {
         let info = other.clusters.info(cluster).await;
         info.is_some_and(|info| info.epoch.incarnation > before + 1)
@@ -740,7 +740,7 @@ async fn a_relaxed_read_needs_neither_the_environment_nor_a_leader() {
     for reader in &nodes.nodes {
         assert_eq!(number(reader, "select count(*) from m").await, 2);
     }
-    let cluster = first.adapter.env.storage().view();
+    let cluster = first.adapter.env().storage().view();
     let cluster = cluster.catalog().cluster_by_name("c").expect("created").id;
     let mut info = None;
     until("its leader knows the replica", async || {
@@ -882,7 +882,7 @@ async fn indexed_numbers(node: &Node, cluster_options: &str) -> ClusterId {
     ] {
         sql(node, statement).await;
     }
-    let state = node.adapter.env.storage().view();
+    let state = node.adapter.env().storage().view();
     state.catalog().cluster_by_name("c").expect("created").id
 }
 
@@ -892,7 +892,7 @@ async fn read_of_index(node: &Node) -> PeekRequest {
     let Datum::MzTimestamp(ts) = now[0].column(0) else {
         panic!("{now:?}")
     };
-    let state = node.adapter.env.storage().view();
+    let state = node.adapter.env().storage().view();
     let catalog = state.catalog();
     let mut items = catalog.items.values();
     let index = items.find(|item| item.name == "i").expect("created");
@@ -1008,7 +1008,7 @@ async fn a_peek_carries_its_query_from_every_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_results_of_a_query_on_several_processes_are_concatenated() {
     let nodes = Nodes::form().await;
-    let env = &nodes.nodes[0].adapter.env;
+    let env = &nodes.nodes[0].adapter.env();
     env.propose(&Command::Level(Level::NEWEST))
         .await
         .expect("committed");

@@ -160,8 +160,8 @@ pub async fn run(adapter: Arc<Adapter>) {
         next_session: RUNNER_SESSIONS_FROM,
         ended: Arc::default(),
     };
-    let mut stopping = adapter.stopping.clone();
-    let storage = adapter.env.storage();
+    let mut stopping = adapter.stopping().clone();
+    let storage = adapter.env().storage();
     let (_, mut catalog) = storage.listen_for(|changes| changes.catalog_changed);
     let mut orders = order::Changes::new(&adapter);
     loop {
@@ -208,7 +208,7 @@ impl Runners {
         let spawn = self.spawner()?;
         let adapter = &self.adapter;
         let session = Session {
-            gateway: adapter.gateway,
+            gateway: adapter.gateway(),
             number: self.next_session,
         };
         let id = made_for.order.runner(state, session);
@@ -224,7 +224,7 @@ impl Runners {
             ended: Arc::clone(&self.ended),
         };
         let has_ended = Arc::clone(&end.has_ended);
-        let registered = adapter.runners.register(session, &status);
+        let registered = adapter.runners().register(session, &status);
         let work = work(
             Arc::clone(adapter),
             connector(adapter, state, item),
@@ -251,7 +251,7 @@ impl Runners {
             Some(threads) => threads,
             None => {
                 let processors = std::thread::available_parallelism().map_or(1, usize::from);
-                let count = self.adapter.config.connector_threads;
+                let count = self.adapter.config().connector_threads;
                 let threads = tokio::runtime::Builder::new_multi_thread()
                     .enable_all()
                     .thread_name("connector")
@@ -292,7 +292,7 @@ fn connector(adapter: &Arc<Adapter>, state: &State, item: &Item) -> Result<Arc<d
             )),
         ),
         None => {
-            let part = adapter.clusters.memory_limit_bytes() / TRANSACTION_PART;
+            let part = adapter.clusters().memory_limit_bytes() / TRANSACTION_PART;
             let part = part.min(state::state::STAGED_BYTES_MAX);
             connector_config::source(outside, item, usize::try_from(part).unwrap_or(usize::MAX))
         }
@@ -307,7 +307,7 @@ async fn work(
     status: StatusSender,
     slot: Option<(Upstream, String)>,
 ) {
-    let clock = Arc::clone(&adapter.host.clock);
+    let clock = Arc::clone(&adapter.host().clock);
     let report = Report::new(&tables, status.subscribe(), Arc::clone(&clock));
     let run = async {
         let connector = match connector {
@@ -352,7 +352,7 @@ async fn work(
 /// Makes sure that the slot of a dropped source goes. The session that has dropped it tries first,
 /// but only once.
 fn forget_slot(adapter: &Adapter, upstream: Upstream, slot: String) {
-    let clock = Arc::clone(&adapter.host.clock);
+    let clock = Arc::clone(&adapter.host().clock);
     let forget = async move {
         for _ in 0..DROP_ATTEMPTS {
             clock.sleep(TRY_AGAIN).await;
@@ -365,5 +365,5 @@ fn forget_slot(adapter: &Adapter, upstream: Upstream, slot: String) {
             "cannot drop the replication slot of a dropped source: drop it upstream"
         );
     };
-    drop(adapter.host.spawn.spawn("drop-slot", Box::pin(forget)));
+    drop(adapter.host().spawn.spawn("drop-slot", Box::pin(forget)));
 }

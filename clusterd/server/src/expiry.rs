@@ -32,7 +32,7 @@ const FUTILE_REST_FACTOR: u32 = 10;
 const FUTILE_REST_MAX: Duration = Duration::from_secs(60);
 
 pub async fn run(adapter: Arc<Adapter>) {
-    let mut stopping = adapter.stopping.clone();
+    let mut stopping = adapter.stopping().clone();
     tokio::select! {
         biased;
         _ = stopping.wait_for(|stop| *stop) => {}
@@ -41,7 +41,7 @@ pub async fn run(adapter: Arc<Adapter>) {
 }
 
 async fn expire(adapter: &Arc<Adapter>) {
-    let (clock, storage) = (&adapter.host.clock, adapter.env.storage());
+    let (clock, storage) = (&adapter.host().clock, adapter.env().storage());
     let deleted = counter(
         "clusterd_expired_rows_total",
         "Rows that were deleted because of a TTL.",
@@ -57,7 +57,7 @@ async fn expire(adapter: &Arc<Adapter>) {
                 .iter()
                 .filter_map(|(id, _)| Some((catalog.rules.ttl_of(id)?, catalog.item(id)?))),
         );
-        let is_leader = adapter.env.group().is_leader();
+        let is_leader = adapter.env().group().is_leader();
         tables.retain(|id, _| is_leader && catalog.rules.ttl_of(*id).is_some());
         let mut has_worked = false;
         for (ttl, item) in expiring.iter().filter(|_| is_leader) {
@@ -72,7 +72,7 @@ async fn expire(adapter: &Arc<Adapter>) {
             }
         }
         adapter
-            .monitor
+            .monitor()
             .set_expiry(tables.values().map(|table| table.report.clone()).collect());
         if expiring.is_empty() {
             changes.wait().await;
@@ -138,7 +138,7 @@ impl TableExpiry {
         table: &Item,
         ttl: Ttl,
     ) -> u64 {
-        let (pass, began) = (&mut self.pass, adapter.host.clock.now());
+        let (pass, began) = (&mut self.pass, adapter.host().clock.now());
         let batch = Batch {
             catalog,
             table,
@@ -169,7 +169,7 @@ impl TableExpiry {
             },
             Err(error) => pass.error = Some(error.message.clone()),
         }
-        let now = adapter.host.clock.now();
+        let now = adapter.host().clock.now();
         if deleted == 0 {
             pass.futile += now.since(began);
         }

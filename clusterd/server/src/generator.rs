@@ -45,9 +45,9 @@ struct Count {
 pub async fn run(adapter: Arc<Adapter>) {
     let mut counters: BTreeMap<GlobalId, Counter> = BTreeMap::new();
     let mut seq = 0;
-    let mut stopping = adapter.stopping.clone();
+    let mut stopping = adapter.stopping().clone();
     let (_, mut catalog) = adapter
-        .env
+        .env()
         .storage()
         .listen_for(|changes| changes.catalog_changed);
     // Sources may exist from before this start.
@@ -61,12 +61,12 @@ pub async fn run(adapter: Arc<Adapter>) {
         tokio::select! {
             biased;
             _ = stopping.wait_for(|stop| *stop) => return,
-            () = adapter.host.clock.sleep(pause), if !idle => {}
+            () = adapter.host().clock.sleep(pause), if !idle => {}
             // Without sources there is nothing to do until the catalog changes.
             () = catalog.wait(), if idle => {}
         }
         drop(catalog.drain());
-        let state = adapter.env.storage().view();
+        let state = adapter.env().storage().view();
         idle = state.catalog().items.sources().next().is_none();
         let is_here = |id: GlobalId| runs_here(&adapter, &state, id);
         counters.retain(|id, _| is_here(*id));
@@ -94,7 +94,7 @@ pub async fn run(adapter: Arc<Adapter>) {
             if !is_here(id) {
                 continue;
             }
-            let now = adapter.host.clock.now();
+            let now = adapter.host().clock.now();
             let counter = counters.entry(id).or_insert(Counter {
                 count: None,
                 due: now,
@@ -105,7 +105,7 @@ pub async fn run(adapter: Arc<Adapter>) {
             seq += 1;
             let token = Token {
                 session: Session {
-                    gateway: adapter.gateway,
+                    gateway: adapter.gateway(),
                     number: SESSION,
                 },
                 seq,
@@ -124,7 +124,7 @@ pub async fn run(adapter: Arc<Adapter>) {
                 continue;
             };
             let txn = count.tick(token, (id, version), source);
-            let outcome = adapter.committer.commit(txn).await;
+            let outcome = adapter.committer().commit(txn).await;
             match &outcome {
                 Ok(Outcome::Committed { .. }) => {}
                 Ok(outcome) => {
@@ -147,9 +147,9 @@ fn runs_here(adapter: &Adapter, state: &State, id: GlobalId) -> bool {
         return false;
     };
     if catalog.level.has(Feature::SourcesOnClusters) {
-        adapter.clusters.order(cluster, id).is_some()
+        adapter.clusters().order(cluster, id).is_some()
     } else {
-        adapter.env.group().is_leader()
+        adapter.env().group().is_leader()
     }
 }
 

@@ -40,7 +40,6 @@ use std::net::{SocketAddr, UdpSocket};
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::net::TcpSocket;
@@ -263,8 +262,7 @@ impl Server {
             gateway,
             stopping,
         );
-        // Cannot fail: the keys are set only here.
-        let _ = adapter.keys.set(Arc::clone(&keys));
+        adapter.set_keys(Arc::clone(&keys));
         let spawn = |name, future| drop(host.spawn.spawn(name, future));
         spawn("read-points", read_points.run());
         spawn("forget-sessions", Box::pin(forget_task));
@@ -294,7 +292,7 @@ impl Server {
         );
         let open = Arc::clone(&adapter);
         let keep = lease::keep(
-            move |last_ts| open.leases.oldest(last_ts),
+            move |last_ts| open.leases().oldest(last_ts),
             Arc::clone(&env),
             gateway,
             Arc::clone(&host.clock),
@@ -364,13 +362,9 @@ impl Server {
 
     /// Makes /readyz return 503, and continues to serve for `--drain-seconds`.
     pub async fn drain(&self) {
-        let Adapter {
-            config,
-            host,
-            draining,
-            ..
-        } = &*self.adapter;
-        draining.store(true, Ordering::Relaxed);
+        let config = self.adapter.config();
+        let host = self.adapter.host();
+        self.adapter.begin_draining();
         let seconds = config.drain_seconds;
         if seconds > 0 {
             tracing::info!(
@@ -383,17 +377,17 @@ impl Server {
 
     /// Transfers leaderships, ends sessions with 57P01, stops the groups and closes the log.
     pub async fn stop(self) {
-        self.adapter.draining.store(true, Ordering::Relaxed);
+        self.adapter.begin_draining();
         let _ = self.stop.send(true);
         // Comes first, so that writers on other nodes need not wait for an election.
         tokio::join!(
-            self.adapter.env.hand_over(),
-            self.adapter.clusters.hand_over()
+            self.adapter.env().hand_over(),
+            self.adapter.clusters().hand_over()
         );
-        self.adapter.sessions.stop();
-        let clock = &self.adapter.host.clock;
+        self.adapter.sessions().stop();
+        let clock = &self.adapter.host().clock;
         let all_ended = async {
-            while !self.adapter.sessions.known().is_empty() {
+            while !self.adapter.sessions().known().is_empty() {
                 clock.sleep(Duration::from_millis(10)).await;
             }
         };
@@ -405,11 +399,11 @@ impl Server {
         // Otherwise the numbers of sequences would have a gap.
         tokio::select! {
             biased;
-            () = self.adapter.sequences.release_all() => {}
-            () = clock.sleep(self.adapter.env.with_round_trips(RETURN_WITHIN)) => {}
+            () = self.adapter.sequences().release_all() => {}
+            () = clock.sleep(self.adapter.env().with_round_trips(RETURN_WITHIN)) => {}
         }
-        self.adapter.clusters.shutdown().await;
-        self.adapter.env.shutdown().await;
+        self.adapter.clusters().shutdown().await;
+        self.adapter.env().shutdown().await;
         self.transport.close("the node is stopping").await;
         self.wal.close();
     }

@@ -31,8 +31,8 @@ pub(super) fn read(config: &Config) -> Result<Option<Verifier>> {
 /// node stops.
 pub(super) async fn set_first(adapter: Arc<Adapter>, password: Verifier) {
     loop {
-        let catalog = Arc::clone(adapter.env.storage().view().catalog());
-        if catalog.access.needs_passwords() || *adapter.stopping.borrow() {
+        let catalog = Arc::clone(adapter.env().storage().view().catalog());
+        if catalog.access.needs_passwords() || *adapter.stopping().borrow() {
             return;
         }
         // Until all nodes run this release, there are no passwords.
@@ -64,21 +64,21 @@ pub(super) async fn set_first(adapter: Arc<Adapter>, password: Verifier) {
                 outcome => tracing::debug!(?outcome, "--password-file: looking again"),
             }
         }
-        adapter.host.clock.sleep(TRY_AGAIN).await;
+        adapter.host().clock.sleep(TRY_AGAIN).await;
     }
 }
 
 /// Refuses to serve a public address at which nobody could log in, and warns if anybody can.
 pub(super) fn check(adapter: &Adapter) -> Result<()> {
-    let catalog = Arc::clone(adapter.env.storage().view().catalog());
+    let catalog = Arc::clone(adapter.env().storage().view().catalog());
     let first = first_superuser(&catalog);
-    if let Some(refusal) = adapter.config.public_without_password() {
+    if let Some(refusal) = adapter.config().public_without_password() {
         let has_password = catalog.logins.had_password || catalog.access.needs_passwords();
         ensure!(has_password, refusal);
     }
-    if adapter.policy.trusts(&catalog, Some(DEFAULT_ROLE)) {
+    if adapter.policy().trusts(&catalog, Some(DEFAULT_ROLE)) {
         let close = format!("ALTER ROLE {first} PASSWORD '...'");
-        match adapter.config.public_port() {
+        match adapter.config().public_port() {
             Some(_) => tracing::warn!(
                 "anyone who can reach this node has full access. To require passwords: {close}"
             ),

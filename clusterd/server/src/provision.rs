@@ -67,9 +67,9 @@ fn process_orchestrator(config: &Config, environment: u128) -> anyhow::Result<Pr
 }
 
 pub(super) async fn run(adapter: Arc<Adapter>, orchestrator: Option<Arc<dyn Orchestrator>>) {
-    let Adapter {
-        env, host, config, ..
-    } = &*adapter;
+    let env = adapter.env();
+    let host = adapter.host();
+    let config = adapter.config();
     let leader = Arc::new(EnvLeader {
         adapter: Arc::clone(&adapter),
         drops: Arc::default(),
@@ -141,17 +141,14 @@ struct DropProgress {
 
 impl Leader for EnvLeader {
     fn read(&self) -> BoxFuture<'_, Result<Arc<State>>> {
-        let env = &self.adapter.env;
+        let env = self.adapter.env();
         Box::pin(async { env.read_index().await.map(|()| env.storage().view()) })
     }
 
     fn health(&self) -> Health {
-        let Adapter {
-            env,
-            host,
-            neighbours,
-            ..
-        } = &*self.adapter;
+        let env = self.adapter.env();
+        let host = self.adapter.host();
+        let neighbours = self.adapter.neighbours();
         let DropProgress { node, error } = self.drops.lock().clone();
         let mut health = Health {
             answering: [env.node()].into(),
@@ -175,12 +172,12 @@ impl Leader for EnvLeader {
     }
 
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<()>> {
-        Box::pin(async move { self.adapter.env.propose_as_leader(&command).await })
+        Box::pin(async move { self.adapter.env().propose_as_leader(&command).await })
     }
 
     fn drop_node(&self, node: NodeId) {
         // A leader that drains hands over its leadership, and its successor drops it.
-        let env = &self.adapter.env;
+        let env = self.adapter.env();
         if node == env.node() || !env.group().is_leader() {
             return;
         }
@@ -207,7 +204,7 @@ impl Leader for EnvLeader {
             }
             *drops = DropProgress { node: None, error };
         };
-        drop(self.adapter.host.spawn.spawn("drop-node", Box::pin(task)));
+        drop(self.adapter.host().spawn.spawn("drop-node", Box::pin(task)));
     }
 }
 

@@ -48,12 +48,12 @@ const SESSION: u64 = u64::MAX;
 
 /// Replaces plans while this node leads ENV.
 pub async fn run(adapter: Arc<Adapter>) {
-    let mut stopping = adapter.stopping.clone();
-    let storage = adapter.env.storage();
+    let mut stopping = adapter.stopping().clone();
+    let storage = adapter.env().storage();
     let (_, mut catalog) = storage.listen_for(|changes| changes.catalog_changed);
     let mut leader = Leader::new(Arc::clone(&adapter));
     loop {
-        if adapter.env.group().is_leader() {
+        if adapter.env().group().is_leader() {
             leader.step().await
         } else {
             leader.forget()
@@ -62,7 +62,7 @@ pub async fn run(adapter: Arc<Adapter>) {
             biased;
             _ = stopping.wait_for(|stop| *stop) => return,
             () = catalog.wait() => drop(catalog.drain()),
-            () = adapter.host.clock.sleep(LOOK_EVERY) => {}
+            () = adapter.host().clock.sleep(LOOK_EVERY) => {}
         }
     }
 }
@@ -137,7 +137,7 @@ impl Leader {
     }
 
     async fn step(&mut self) {
-        let state = self.adapter.env.storage().view();
+        let state = self.adapter.env().storage().view();
         // Older releases do not support these operations.
         if !state.catalog().level.has(Feature::Replans) {
             return;
@@ -169,7 +169,7 @@ impl Leader {
         if !unread.is_empty() {
             return unread.into_iter().map(CatalogOp::ForgetDataflow).collect();
         }
-        self.seen.follow(catalog, self.adapter.host.clock.now());
+        self.seen.follow(catalog, self.adapter.host().clock.now());
         for (id, next) in &replans.next {
             if self.is_complete(state, *id, next).await {
                 return take_over(catalog, *id);
@@ -235,7 +235,7 @@ impl Leader {
             return false;
         };
         let cluster = next.plan.cluster;
-        let Some(info) = self.adapter.clusters.info(cluster).await else {
+        let Some(info) = self.adapter.clusters().info(cluster).await else {
             return false;
         };
         let old = upper_of(&info, state.catalog().dataflow_of(item));
@@ -264,7 +264,7 @@ impl Leader {
             }
             return false;
         }
-        let now = self.adapter.host.clock.now();
+        let now = self.adapter.host().clock.now();
         let Some(build) = self.seen.builds.get_mut(&next.dataflow) else {
             return false;
         };
@@ -319,8 +319,8 @@ impl Leader {
         state: &State,
         cluster: ClusterId,
     ) -> Option<Vec<BTreeMap<GlobalId, bool>>> {
-        let clusters = &self.adapter.clusters;
-        let me = self.adapter.env.node();
+        let clusters = self.adapter.clusters();
+        let me = self.adapter.env().node();
         let nodes = state.members().nodes().iter();
         let others = nodes.filter(|(id, node)| **id != me && node.status != NodeStatus::Removed);
         let others: Vec<NodeId> = others.map(|(id, _)| *id).collect();
@@ -350,7 +350,7 @@ impl Leader {
         let txn = Txn {
             token: Token {
                 session: Session {
-                    gateway: self.adapter.gateway,
+                    gateway: self.adapter.gateway(),
                     number: SESSION,
                 },
                 seq: self.seq,
@@ -364,7 +364,7 @@ impl Leader {
             writes: vec![],
             staged: 0,
         };
-        match self.adapter.committer.commit(txn).await {
+        match self.adapter.committer().commit(txn).await {
             Ok(Outcome::Committed { .. }) => return true,
             Ok(outcome) => tracing::debug!(?outcome, "replanning: a step was refused"),
             Err(error) => tracing::warn!(%error, "replanning: committing a step failed"),

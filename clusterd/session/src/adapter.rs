@@ -135,55 +135,41 @@ pub struct Metrics {
 
 /// Everything that the sessions of one node share.
 pub struct Adapter {
-    pub config: Config,
-    pub host: Host,
-    pub env: Arc<Env>,
-    pub read_points: Arc<ReadPoints>,
-    pub committer: Committer,
-    pub clusters: Arc<Clusters>,
-    /// Whether the other nodes answer, and their latest reports.
-    pub neighbours: Arc<Neighbours>,
-    /// The environment's keys. Set when the node starts; simulated nodes have none.
-    pub keys: OnceLock<Arc<KeyManager>>,
-    pub plans: PlanCache,
-    pub system_relations: ReusedRelations,
-    /// The snapshots that open transactions have exported by `pg_export_snapshot()`.
-    pub exported: Mutex<BTreeMap<SnapshotId, ReadPoint>>,
-    /// `pg_postmaster_start_time()`.
-    pub started_at: PgTimestamp,
-    /// Memory of queries that run on this node outside of CLUSTERs, and of answers that wait to be
-    /// sent.
-    pub memory: Arc<Pool>,
-    pub temp_dir: Arc<TempDir>,
-    pub helpers: QueryThreadLimiter,
-    pub sessions: Sessions,
-    pub policy: Policy,
-    pub failures: Failures,
-    pub(crate) issuers: Issuers,
-    pub refused: RefusedLogins,
-    pub own_commits: own_commits::OwnCommits,
-    pub leases: Leases,
-    pub runners: runners::Runners,
-    pub subscriptions: subscriptions::SharedSubscriptions,
-    /// Held by the subscription that is following the replacement of a materialized view.
-    pub(crate) switch_turn: tokio::sync::Mutex<()>,
-    /// Notifications, and news about the locks of this node's sessions.
-    pub notification_hub: Arc<NotificationHub>,
-    /// Numbers of sequences that are reserved for this node.
-    pub sequences: Arc<Sequences>,
-    pub backups: Backups,
-    pub metrics: Metrics,
-    pub monitor: Monitor,
-    /// Identifies this start of the process as a gateway.
-    pub gateway: Gateway,
-    /// Becomes true when the server shuts down.
-    pub stopping: watch::Receiver<bool>,
-    /// Set when the node is about to stop. Readiness checks then fail, so that load balancers send
-    /// no new clients.
-    pub draining: AtomicBool,
-    pub transient: AtomicU64,
-    /// Queues for statements that are retried after a conflict.
-    pub fair: FairQueues,
+    config: Config,
+    host: Host,
+    env: Arc<Env>,
+    read_points: Arc<ReadPoints>,
+    committer: Committer,
+    clusters: Arc<Clusters>,
+    neighbours: Arc<Neighbours>,
+    keys: OnceLock<Arc<KeyManager>>,
+    plans: PlanCache,
+    system_relations: ReusedRelations,
+    exported: Mutex<BTreeMap<SnapshotId, ReadPoint>>,
+    started_at: PgTimestamp,
+    memory: Arc<Pool>,
+    temp_dir: Arc<TempDir>,
+    helpers: QueryThreadLimiter,
+    sessions: Sessions,
+    policy: Policy,
+    failures: Failures,
+    issuers: Issuers,
+    refused: RefusedLogins,
+    own_commits: own_commits::OwnCommits,
+    leases: Leases,
+    runners: runners::Runners,
+    subscriptions: subscriptions::SharedSubscriptions,
+    switch_turn: tokio::sync::Mutex<()>,
+    notification_hub: Arc<NotificationHub>,
+    sequences: Arc<Sequences>,
+    backups: Backups,
+    metrics: Metrics,
+    monitor: Monitor,
+    gateway: Gateway,
+    stopping: watch::Receiver<bool>,
+    draining: AtomicBool,
+    transient: AtomicU64,
+    fair: FairQueues,
     ended_sessions: EndedSessions,
 }
 
@@ -296,6 +282,194 @@ impl Adapter {
             ended_sessions,
         };
         (Arc::new(adapter), forget)
+    }
+
+    #[inline]
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
+    #[inline]
+    pub fn host(&self) -> &Host {
+        &self.host
+    }
+
+    #[inline]
+    pub fn env(&self) -> &Arc<Env> {
+        &self.env
+    }
+
+    #[inline]
+    pub fn read_points(&self) -> &Arc<ReadPoints> {
+        &self.read_points
+    }
+
+    #[inline]
+    pub fn committer(&self) -> &Committer {
+        &self.committer
+    }
+
+    #[inline]
+    pub fn clusters(&self) -> &Arc<Clusters> {
+        &self.clusters
+    }
+
+    /// Whether the other nodes answer, and their latest reports.
+    #[inline]
+    pub fn neighbours(&self) -> &Arc<Neighbours> {
+        &self.neighbours
+    }
+
+    #[inline]
+    pub fn plans(&self) -> &PlanCache {
+        &self.plans
+    }
+
+    #[inline]
+    pub fn system_relations(&self) -> &ReusedRelations {
+        &self.system_relations
+    }
+
+    /// `pg_postmaster_start_time()`.
+    #[inline]
+    pub fn started_at(&self) -> PgTimestamp {
+        self.started_at
+    }
+
+    /// Memory of queries that run on this node outside of CLUSTERs, and of answers that wait to be
+    /// sent.
+    #[inline]
+    pub fn memory(&self) -> &Arc<Pool> {
+        &self.memory
+    }
+
+    #[inline]
+    pub fn temp_dir(&self) -> &Arc<TempDir> {
+        &self.temp_dir
+    }
+
+    #[inline]
+    pub fn helpers(&self) -> &QueryThreadLimiter {
+        &self.helpers
+    }
+
+    #[inline]
+    pub fn sessions(&self) -> &Sessions {
+        &self.sessions
+    }
+
+    #[inline]
+    pub fn policy(&self) -> &Policy {
+        &self.policy
+    }
+
+    #[inline]
+    pub(crate) fn failures(&self) -> &Failures {
+        &self.failures
+    }
+
+    #[inline]
+    pub(crate) fn issuers(&self) -> &Issuers {
+        &self.issuers
+    }
+
+    #[inline]
+    pub fn refused(&self) -> &RefusedLogins {
+        &self.refused
+    }
+
+    #[inline]
+    pub fn leases(&self) -> &Leases {
+        &self.leases
+    }
+
+    #[inline]
+    pub fn runners(&self) -> &runners::Runners {
+        &self.runners
+    }
+
+    #[inline]
+    pub fn subscriptions(&self) -> &subscriptions::SharedSubscriptions {
+        &self.subscriptions
+    }
+
+    /// Held by the subscription that is following the replacement of a materialized view.
+    #[inline]
+    pub(crate) fn switch_turn(&self) -> &tokio::sync::Mutex<()> {
+        &self.switch_turn
+    }
+
+    /// Notifications, and news about the locks of this node's sessions.
+    #[inline]
+    pub fn notification_hub(&self) -> &Arc<NotificationHub> {
+        &self.notification_hub
+    }
+
+    /// Numbers of sequences that are reserved for this node.
+    #[inline]
+    pub fn sequences(&self) -> &Arc<Sequences> {
+        &self.sequences
+    }
+
+    #[inline]
+    pub fn backups(&self) -> &Backups {
+        &self.backups
+    }
+
+    #[inline]
+    pub fn metrics(&self) -> &Metrics {
+        &self.metrics
+    }
+
+    #[inline]
+    pub fn monitor(&self) -> &Monitor {
+        &self.monitor
+    }
+
+    /// Identifies this start of the process as a gateway.
+    #[inline]
+    pub fn gateway(&self) -> Gateway {
+        self.gateway
+    }
+
+    /// Queues for statements that are retried after a conflict.
+    #[inline]
+    pub fn fair(&self) -> &FairQueues {
+        &self.fair
+    }
+
+    /// The environment's keys. Simulated nodes have none.
+    pub fn keys(&self) -> Option<&Arc<KeyManager>> {
+        self.keys.get()
+    }
+
+    /// Called once, when the node starts.
+    pub fn set_keys(&self, keys: Arc<KeyManager>) {
+        self.keys.get_or_init(|| keys);
+    }
+
+    /// Lets other sessions import a transaction's snapshot, for `pg_export_snapshot()`.
+    pub fn export_snapshot(&self, id: SnapshotId, point: ReadPoint) {
+        self.exported.lock().insert(id, point);
+    }
+
+    pub fn exported_snapshot(&self, id: SnapshotId) -> Option<ReadPoint> {
+        self.exported.lock().get(&id).cloned()
+    }
+
+    pub(crate) fn withdraw_snapshot(&self, id: SnapshotId) {
+        self.exported.lock().remove(&id);
+    }
+
+    /// Becomes true when the server shuts down.
+    pub fn stopping(&self) -> &watch::Receiver<bool> {
+        &self.stopping
+    }
+
+    /// Makes readiness checks fail, so that load balancers send no new clients to a node that is
+    /// about to stop.
+    pub fn begin_draining(&self) {
+        self.draining.store(true, Ordering::Relaxed);
     }
 
     /// Whether this node can serve strict statements, and the Raft groups of its CLUSTERs would

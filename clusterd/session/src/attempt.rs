@@ -132,7 +132,7 @@ impl Attempt<'_> {
     pub fn reset_transaction(&mut self, block: TransactionBlock) {
         self.start = None;
         if self.txn.status().is_block() {
-            self.adapter.leases.close(self.parts.key.number);
+            self.adapter.leases().close(self.parts.key.number);
             self.parts.numbers.forget_uncommitted();
         }
         self.withdraw_snapshots();
@@ -144,7 +144,7 @@ impl Attempt<'_> {
 
     pub(crate) fn withdraw_snapshots(&mut self) {
         for id in self.txn.snapshot_mut().take_exported() {
-            self.adapter.exported.lock().remove(&id);
+            self.adapter.withdraw_snapshot(id);
         }
     }
 
@@ -152,7 +152,7 @@ impl Attempt<'_> {
     pub fn release_locks(&mut self) {
         if self.parts.held_locks.clear() {
             let me = *self.context.session();
-            node::env::locks::release(&self.adapter.env, me, LockCommand::ReleaseAll);
+            node::env::locks::release(self.adapter.env(), me, LockCommand::ReleaseAll);
         }
     }
 
@@ -176,7 +176,7 @@ impl Attempt<'_> {
         Token {
             session: *self.context.session(),
             seq: self.parts.token_seq,
-            base: self.adapter.env.storage().view().applied(),
+            base: self.adapter.env().storage().view().applied(),
         }
     }
 
@@ -200,7 +200,7 @@ impl Attempt<'_> {
 
     /// The session's inbox for notifications and grants of locks, which the first call opens.
     pub fn open_inbox(&mut self) -> Arc<Inbox> {
-        let (hub, number) = (&self.adapter.notification_hub, self.parts.key.number);
+        let (hub, number) = (self.adapter.notification_hub(), self.parts.key.number);
         Arc::clone(self.parts.inbox.get_or_insert_with(|| hub.inbox(number)))
     }
 

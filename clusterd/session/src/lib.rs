@@ -130,11 +130,11 @@ impl Session {
         let is_client = login.proof != login::Proof::Node;
         if is_client
             && adapter
-                .env
+                .env()
                 .storage()
                 .view()
                 .members()
-                .is_pool_node(adapter.env.node())
+                .is_pool_node(adapter.env().node())
         {
             let error =
                 SqlError::fatal(SqlState::CANNOT_CONNECT_NOW, "a pool node takes no clients");
@@ -238,21 +238,21 @@ impl Session {
             handle: cancel,
             activity,
         } = adapter
-            .sessions
+            .sessions()
             .register(&start, login.proof, &database, &catalog)?;
         // The role may have changed since the login was checked.
-        let latest = Arc::clone(adapter.env.storage().view().catalog());
+        let latest = Arc::clone(adapter.env().storage().view().catalog());
         if !login::has_same_logins(&latest, &catalog) {
-            adapter.sessions.follow_roles(&latest);
+            adapter.sessions().follow_roles(&latest);
         }
-        settings.set_notification_hub(Arc::clone(&adapter.notification_hub), key.number);
-        settings.node_started_at = adapter.started_at;
-        let memory = adapter.memory.part();
+        settings.set_notification_hub(Arc::clone(adapter.notification_hub()), key.number);
+        settings.node_started_at = adapter.started_at();
+        let memory = adapter.memory().part();
         let kept = MemoryAccount::new(&memory);
         settings.charge_to(Arc::clone(&kept));
         cancel.attach(Arc::clone(&memory), start.socket);
         let session = catalog::session::Session {
-            gateway: adapter.gateway,
+            gateway: adapter.gateway(),
             number: key.number,
         };
         let client = start
@@ -278,7 +278,7 @@ impl Session {
             cursors: Cursors::default(),
             last_block: None,
             kept,
-            temp_space: TempSpace::new(&adapter.temp_dir),
+            temp_space: TempSpace::new(adapter.temp_dir()),
         };
         let mut session = Session {
             adapter,
@@ -380,14 +380,14 @@ impl Drop for Session {
     fn drop(&mut self) {
         self.attempt().withdraw_snapshots();
         self.attempt().release_locks();
-        self.adapter.leases.close(self.parts.key.number);
+        self.adapter.leases().close(self.parts.key.number);
         if self.parts.inbox.is_some() {
-            self.adapter.notification_hub.close(self.parts.key.number);
+            self.adapter.notification_hub().close(self.parts.key.number);
         }
         if self.parts.token_seq > 0 {
             self.adapter.end_session(self.parts.key.number);
         }
-        self.adapter.sessions.remove(&self.parts.key);
+        self.adapter.sessions().remove(&self.parts.key);
     }
 }
 

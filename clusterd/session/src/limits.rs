@@ -69,7 +69,7 @@ pub fn statement_timeout(attempt: &Attempt<'_>) -> Option<Duration> {
 pub fn start_clock(session: &mut Session) {
     let settings = &session.context.settings;
     let limit = settings.statement_timeout();
-    session.parts.ends_at = limit.map(|limit| session.adapter.host.clock.now() + limit);
+    session.parts.ends_at = limit.map(|limit| session.adapter.host().clock.now() + limit);
     let memory = settings.memory_bytes_max();
     session.memory.set_bytes_max(memory.unwrap_or(usize::MAX));
 }

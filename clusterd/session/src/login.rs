@@ -93,7 +93,7 @@ impl Login {
 
     /// By what this node knows, without a read point.
     pub fn local(adapter: &Adapter) -> Login {
-        Login::at(&adapter.env.storage().view(), None)
+        Login::at(&adapter.env().storage().view(), None)
     }
 
     /// The role of an authenticated client.
@@ -120,10 +120,10 @@ impl Adapter {
     /// work. A login is rejected only at a read point, because role or password may just have been
     /// created on another node.
     pub async fn login(&self) -> Result<Login> {
-        match self.read_points.join().await {
+        match self.read_points().join().await {
             Ok(point) => Ok(Login::at(&point.state, None)),
             Err(error) if error.kind() == ErrorKind::Unreachable => {
-                Ok(Login::at(&self.env.storage().view(), Some(error)))
+                Ok(Login::at(&self.env().storage().view(), Some(error)))
             }
             Err(error) => Err(error),
         }
@@ -154,11 +154,11 @@ impl Adapter {
             .map(|database| database.id);
         match &login.proof {
             Proof::Jwt(proof) => {
-                self.policy
+                self.policy()
                     .demand_of_jwt(catalog, start, database, &proof.options)
             }
             Proof::None | Proof::Role | Proof::Token(_) | Proof::Node => {
-                self.policy.demand(catalog, start, database)
+                self.policy().demand(catalog, start, database)
             }
         }
     }
@@ -174,8 +174,8 @@ impl Adapter {
     /// bodies are read. A token gives `start` its role. `None`: it depends on the role and database
     /// in the body.
     pub async fn admit_head(&self, start: &mut SessionStart) -> Result<Option<Login>> {
-        let known = Arc::clone(self.env.storage().view().catalog());
-        if start.token.is_none() && self.policy.may_trust(&known, start) {
+        let known = Arc::clone(self.env().storage().view().catalog());
+        if start.token.is_none() && self.policy().may_trust(&known, start) {
             return Ok(None);
         }
         let mut login = self.login().await?;
@@ -190,7 +190,7 @@ impl Adapter {
             .token
             .take_if(|token| matches!(token, Bearer::Jwt(_)) && !expects_jwt)
             .is_some()
-            && self.policy.may_trust(&login.catalog, start)
+            && self.policy().may_trust(&login.catalog, start)
         {
             return Ok(Some(login));
         }
@@ -199,10 +199,10 @@ impl Adapter {
                 Bearer::Access(hash) => self.check_token(&mut login, start, hash)?,
                 Bearer::Jwt(text) => self.check_jwt(&mut login, start, &text.0).await?,
             }
-        } else if let Some(refusal) = self.policy.refuses_anyway(&login.catalog, start) {
+        } else if let Some(refusal) = self.policy().refuses_anyway(&login.catalog, start) {
             // Otherwise passwords could be tried from where they do not count.
             return Err(self.refuse(&login, start, refusal));
-        } else if !self.policy.may_trust(&login.catalog, start) {
+        } else if !self.policy().may_trust(&login.catalog, start) {
             self.check_password(&mut login, start).await?;
         }
         Ok(Some(login))
@@ -270,7 +270,7 @@ impl Adapter {
             Some(token)
                 if token
                     .expires_us
-                    .is_some_and(|end| end <= self.env.wall_us()) =>
+                    .is_some_and(|end| end <= self.env().wall_us()) =>
             {
                 "the access token has expired"
             }
@@ -291,11 +291,11 @@ impl Adapter {
         let Some(password) = &start.password else {
             return Err(password_failed(&start.user));
         };
-        self.failures.turn(start.source(), &start.user).await?;
-        if !self.is_password(self.keys(login, &start.user), &password.0) {
+        self.failures().turn(start.source(), &start.user).await?;
+        if !self.is_password(self.scram_keys(login, &start.user), &password.0) {
             return Err(self.wrong_password(login, start));
         }
-        self.failures.knows(start.source(), &start.user);
+        self.failures().knows(start.source(), &start.user);
         login.proof = Proof::Role;
         Ok(())
     }
@@ -321,7 +321,7 @@ impl Adapter {
             Some(role) if !self.is_valid(&role) => "the password has expired",
             Some(_) => "the password is wrong",
         };
-        self.failures.add(start.source(), &start.user);
+        self.failures().add(start.source(), &start.user);
         self.note_failure(start, reason);
         login.refusal(password_failed(&start.user))
     }
@@ -371,26 +371,26 @@ impl Adapter {
     /// Counts a refused client for `mz_audit_events`, and tells the log why, within its limits.
     pub fn note_failure(&self, start: &SessionStart, reason: &str) {
         let from = start.source();
-        self.refused.add(from, &start.user);
+        self.refused().add(from, &start.user);
         let user: String = start.user.chars().take(NAME_CHARS_MAX).collect();
-        if self.failures.may_log(from, &format!("{user} {reason}")) {
+        if self.failures().may_log(from, &format!("{user} {reason}")) {
             tracing::warn!(%from, ?user, reason, "a login failed");
         }
     }
 
     fn nonce(&self) -> String {
-        let rng = &self.host.rng;
+        let rng = &self.host().rng;
         format!("{:016x}{:016x}", rng.next_u64(), rng.next_u64())
     }
 
     /// Whether the role's password has not expired.
     fn is_valid(&self, details: &RoleDetails) -> bool {
-        let now = self.env.wall_us().cast_signed() - UNIX_TO_PG_EPOCH_USECS;
+        let now = self.env().wall_us().cast_signed() - UNIX_TO_PG_EPOCH_USECS;
         details.password_until_us.is_none_or(|until| now < until)
     }
 
     /// The SCRAM keys that a role's password is checked with.
-    fn keys(&self, login: &Login, user: &str) -> Keys {
+    fn scram_keys(&self, login: &Login, user: &str) -> Keys {
         let catalog = &login.catalog;
         let role = catalog.role_by_name(user);
         let details = role.map(|role| catalog.access.of(role.id));
@@ -428,29 +428,29 @@ pub(crate) fn database_of<'a>(catalog: &'a Catalog, start: &'a SessionStart) -> 
 /// Ends the sessions of this node whose roles have changed or whose tokens have expired, tells
 /// subscribers of changed rights, and keeps the keys of issuers current.
 pub async fn follow_roles(adapter: Arc<Adapter>) {
-    let storage = adapter.env.storage();
+    let storage = adapter.env().storage();
     let (_, mut catalog) = storage.listen_for(|changes| changes.catalog_changed);
-    let mut stopping = adapter.stopping.clone();
+    let mut stopping = adapter.stopping().clone();
     let mut seen = Arc::clone(storage.view().catalog());
     loop {
         let takes_jwts = seen.logins.rules.values().any(|rule| rule.jwt().is_some())
-            && !storage.view().members().is_pool_node(adapter.env.node());
+            && !storage.view().members().is_pool_node(adapter.env().node());
         if takes_jwts {
-            adapter.issuers.maintain(&adapter, &seen);
-            adapter.sessions.end_expired(adapter.env.wall_us());
+            adapter.issuers().maintain(&adapter, &seen);
+            adapter.sessions().end_expired(adapter.env().wall_us());
         }
         tokio::select! {
             biased;
             _ = stopping.wait_for(|stop| *stop) => return,
             () = catalog.wait() => {}
-            () = adapter.host.clock.sleep(CHECK_JWTS_EVERY), if takes_jwts => {}
+            () = adapter.host().clock.sleep(CHECK_JWTS_EVERY), if takes_jwts => {}
         }
         drop(catalog.drain());
         let catalog = Arc::clone(storage.view().catalog());
         if !has_same_logins(&catalog, &seen) {
-            adapter.sessions.follow_roles(&catalog);
+            adapter.sessions().follow_roles(&catalog);
         }
-        adapter.subscriptions.follow_catalog(&seen, &catalog);
+        adapter.subscriptions().follow_catalog(&seen, &catalog);
         seen = catalog;
     }
 }
@@ -464,7 +464,7 @@ pub(crate) fn has_same_logins(one: &Catalog, other: &Catalog) -> bool {
 pub(crate) fn check_may_enter(adapter: &Adapter, user: &str, details: &RoleDetails) -> Result<()> {
     check_may_log_in(user, details)?;
     if let Some(most) = details.sessions_max {
-        let known = adapter.sessions.known();
+        let known = adapter.sessions().known();
         if known
             .iter()
             .filter(|known| known.is_client && known.user == user)

@@ -52,13 +52,13 @@ pub async fn run(adapter: Arc<Adapter>) {
     let (mut detector, mut sampler) = (EventDetector::new(&adapter), Sampler::new(&adapter));
     for round in 0u64.. {
         if round.is_multiple_of(STORAGE_ROUNDS) {
-            node::maintenance::status::update_metrics(&adapter.env);
-            node::membership::zones::update_metrics(&adapter.env);
+            node::maintenance::status::update_metrics(adapter.env());
+            node::membership::zones::update_metrics(adapter.env());
         }
         detector.observe(&adapter);
         sampler.sample_if_due(&adapter);
-        let latest = adapter.env.storage().view().last_ts();
-        adapter.host.clock.sleep(OBSERVE_EVERY).await;
-        adapter.monitor.settled.store(latest, Relaxed);
+        let latest = adapter.env().storage().view().last_ts();
+        adapter.host().clock.sleep(OBSERVE_EVERY).await;
+        adapter.monitor().settled.store(latest, Relaxed);
     }
 }

@@ -109,22 +109,22 @@ const CONFIRM_WITHIN: Duration = Duration::from_secs(1);
 pub async fn confirm_rights(attempt: &Attempt<'_>) -> Result<()> {
     let adapter = attempt.adapter;
     {
-        let state = adapter.env.storage().view();
+        let state = adapter.env().storage().view();
         if Authorizer::of(state.catalog(), attempt.context.role())?.is_superuser() {
             return Ok(());
         }
     }
-    let age_max = Duration::from_secs(adapter.config.stale_rights_seconds.into());
-    let asked = adapter.host.clock.now();
-    let heard = adapter.read_points.confirmed_at();
+    let age_max = Duration::from_secs(adapter.config().stale_rights_seconds.into());
+    let asked = adapter.host().clock.now();
+    let heard = adapter.read_points().confirmed_at();
     let age = heard.map(|heard| asked.since(heard));
     if age.is_some_and(|age| age < age_max / 2) {
         return Ok(());
     }
     let confirmed = tokio::select! {
         biased;
-        point = adapter.read_points.join_unless_cut_off() => matches!(point, Ok(Some(_))),
-        () = adapter.host.clock.sleep(adapter.env.with_round_trips(CONFIRM_WITHIN)) => false,
+        point = adapter.read_points().join_unless_cut_off() => matches!(point, Ok(Some(_))),
+        () = adapter.host().clock.sleep(adapter.env().with_round_trips(CONFIRM_WITHIN)) => false,
     };
     if confirmed || age.is_some_and(|age| age < age_max) {
         Ok(())
@@ -171,7 +171,7 @@ pub fn check_still_allowed(attempt: &Attempt<'_>, needs: &Needs, point: &ReadPoi
     if attempt.txn.status().is_single() || needs.is_empty() {
         return Ok(());
     }
-    let latest = attempt.adapter.env.storage().view();
+    let latest = attempt.adapter.env().storage().view();
     let version = |catalog: &Catalog| {
         rights_version(catalog, !attempt.txn.catalog_changes().ops().is_empty())
     };
@@ -259,7 +259,7 @@ pub fn check_sequence(
     }
     guard.check_any(id, enough)?;
     // Sequence calls are not rolled back, so check the newest catalog as well as the snapshot.
-    let latest = attempt.adapter.env.storage().view();
+    let latest = attempt.adapter.env().storage().view();
     let is_known =
         attempt.txn.catalog_changes().ops().is_empty() && latest.catalog().item(id).is_some();
     if attempt.txn.status().is_block() && is_known {
@@ -276,7 +276,7 @@ pub fn check_cancels(
     user: &str,
     terminate: bool,
 ) -> Result<()> {
-    let state = adapter.env.storage().view();
+    let state = adapter.env().storage().view();
     let catalog = state.catalog();
     let guard = Authorizer::of(catalog, context.role())?;
     let role = catalog.role_by_name(user);
@@ -298,7 +298,7 @@ pub fn check_cancels(
 
 /// Whether the role may set `role` or `session_authorization` to this value.
 pub fn check_becomes(attempt: &Attempt<'_>, name: &str, value: &str) -> Result<()> {
-    let (state, context) = (attempt.adapter.env.storage().view(), &*attempt.context);
+    let (state, context) = (attempt.adapter.env().storage().view(), &*attempt.context);
     // The transaction's snapshot may have revoked memberships, so it counts only for a role that it
     // has created.
     let is_created =

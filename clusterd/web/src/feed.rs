@@ -124,7 +124,7 @@ impl EventFeed {
     /// Waits for the first row, which shows that the subscription has begun. A resumed one reads on
     /// to the present, or at least so far that the client's next attempt would begin later.
     async fn read_ahead(&mut self) -> Result<()> {
-        let (now, mut bytes) = (self.session.adapter().env.storage().view().last_ts(), 0);
+        let (now, mut bytes) = (self.session.adapter().env().storage().view().last_ts(), 0);
         while let Some(row) = self.subscription.next().await? {
             let is_present = row.column(0) > Datum::MzTimestamp(now);
             bytes += row.byte_len();

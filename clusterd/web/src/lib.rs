@@ -194,12 +194,12 @@ async fn readyz(Ready(adapter): Ready, RawQuery(query): RawQuery) -> Response {
         options.any(|option| option.strip_suffix("=true").unwrap_or(option) == name)
     };
     let ready = match adapter.readiness().await {
-        Ok(()) if asks("leader") && !adapter.env.group().is_leader() => {
+        Ok(()) if asks("leader") && !adapter.env().group().is_leader() => {
             Err("not the leader".to_owned())
         }
         ready => ready,
     };
-    let clusters = &adapter.clusters;
+    let clusters = adapter.clusters();
     let missing = match ready {
         Ok(()) if asks("hydrated") => clusters.unbuilt_here(),
         Ok(()) if asks("caught-up") => clusters.behind_others().await,
@@ -222,9 +222,9 @@ async fn metrics(Ready(adapter): Ready, request: Request) -> Response {
     if let Err(error) = adapter.admit_here(session_start(&request)).await {
         return refusal(&error);
     }
-    adapter.clusters.report();
-    machine::report(&*adapter.host.disk, &adapter.config.data_dir);
-    mesh::metrics::publish(&adapter.env.transport().stats());
+    adapter.clusters().report();
+    machine::report(&*adapter.host().disk, &adapter.config().data_dir);
+    mesh::metrics::publish(&adapter.env().transport().stats());
     (
         [("content-type", "text/plain; version=0.0.4")],
         host::metrics::render(),
@@ -262,7 +262,7 @@ async fn sql(Ready(adapter): Ready, State(site): State<RouteState>, request: Req
     let body = tokio::select! {
         biased;
         body = Json::<SqlRequest>::from_request(request, &()) => body,
-        () = adapter.host.clock.sleep(BODY_WITHIN) => return StatusCode::REQUEST_TIMEOUT.into_response(),
+        () = adapter.host().clock.sleep(BODY_WITHIN) => return StatusCode::REQUEST_TIMEOUT.into_response(),
     };
     let request = match body {
         Ok(Json(request)) => request,
@@ -292,7 +292,7 @@ async fn sql(Ready(adapter): Ready, State(site): State<RouteState>, request: Req
     };
     let answer = outputs.and_then(Answer::new);
     match answer {
-        Ok(answer) => answer.respond(&adapter.host, permit).await,
+        Ok(answer) => answer.respond(adapter.host(), permit).await,
         Err(error) => refusal(&error),
     }
 }

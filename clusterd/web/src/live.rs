@@ -96,7 +96,7 @@ pub fn accept(
     let (permit, plans, host) = (
         site.stream_permit(&request),
         Arc::clone(&site.live_plans),
-        adapter.host.clone(),
+        adapter.host().clone(),
     );
     websocket::accept(
         &host,
@@ -111,7 +111,7 @@ pub fn accept(
             let last = served
                 .err()
                 .map(|error| Reply::failure(None, &error).encode());
-            websocket::close(&adapter.host, &mut socket, last).await;
+            websocket::close(adapter.host(), &mut socket, last).await;
         },
     )
 }
@@ -161,7 +161,7 @@ async fn serve(
     plans: Arc<LivePlans>,
     authenticator: &dyn Authenticator,
 ) -> Result<()> {
-    let clock = &*adapter.host.clock;
+    let clock = &*adapter.host().clock;
     let mut connection = Connection::new(socket, clock);
     let Some(mut subscriptions) =
         Box::pin(greet(adapter, &mut connection, plans, authenticator)).await?
@@ -197,7 +197,7 @@ async fn greet(
     plans: Arc<LivePlans>,
     authenticator: &dyn Authenticator,
 ) -> Result<Option<Box<Subscriptions>>> {
-    let credentials = match within(&*adapter.host.clock, AUTH_WITHIN, connection.receive())
+    let credentials = match within(&*adapter.host().clock, AUTH_WITHIN, connection.receive())
         .await
         .transpose()?
     {
@@ -205,7 +205,7 @@ async fn greet(
         Some(None) => return Ok(None),
         Some(Some(_)) | None => return Err(violation("a socket has to begin with auth")),
     };
-    adapter.subscriptions.start_turn(&adapter.host).await?;
+    adapter.subscriptions().start_turn(adapter.host()).await?;
     let session = authenticator
         .log_in(Arc::clone(adapter), credentials)
         .await?;
@@ -241,10 +241,10 @@ async fn answer(
 /// Sends a heartbeat if the socket is silent. A node without a majority closes it instead, so that
 /// the client finds another node.
 async fn keep_alive(adapter: &Adapter, connection: &mut Connection<'_>) -> Result<()> {
-    if adapter.host.clock.now().since(connection.sent_at()) < HEARTBEAT_AFTER {
+    if adapter.host().clock.now().since(connection.sent_at()) < HEARTBEAT_AFTER {
         return Ok(());
     }
-    adapter.read_points.join().await?;
+    adapter.read_points().join().await?;
     connection.send(Reply::Heartbeat).await?;
     connection.flush().await
 }

@@ -98,7 +98,7 @@ pub(super) async fn subscribe(
     let first = tokio::select! {
         biased;
         first = events.recv(), if !is_event_source => first,
-        () = adapter.host.clock.sleep(wait) => None,
+        () = adapter.host().clock.sleep(wait) => None,
     };
     if let Some(Event::Failure(error)) = &first {
         return error_response(error);
@@ -107,7 +107,7 @@ pub(super) async fn subscribe(
         let text = tokio::select! {
             biased;
             event = events.recv() => encode(for_all_nodes(event?, &adapter)),
-            () = adapter.host.clock.sleep(KEEP_ALIVE_EVERY) => ": keep-alive\n\n".into(),
+            () = adapter.host().clock.sleep(KEEP_ALIVE_EVERY) => ": keep-alive\n\n".into(),
         };
         Some((text, (events, adapter)))
     });
@@ -126,7 +126,7 @@ async fn open(
         asked.user.as_ref(),
         asked.database.as_ref(),
     ])?;
-    adapter.subscriptions.start_turn(&adapter.host).await?;
+    adapter.subscriptions().start_turn(adapter.host()).await?;
     let mut start = SessionStart {
         is_stream: true,
         ..session_start(request)
@@ -155,7 +155,7 @@ async fn open(
     };
     drop(
         adapter
-            .host
+            .host()
             .spawn
             .spawn("http-subscription", Box::pin(work)),
     );
@@ -187,7 +187,7 @@ fn event_stream(events: impl Stream<Item = Bytes> + Send + 'static) -> Response 
 /// Nodes of release 0.3.0 refuse an id with a fingerprint.
 fn for_all_nodes(mut event: Event, adapter: &Adapter) -> Event {
     if let Event::Progress(ResumeToken { fingerprint, .. }) = &mut event
-        && !adapter.env.has_feature(Feature::ResumeFingerprints)
+        && !adapter.env().has_feature(Feature::ResumeFingerprints)
     {
         *fingerprint = None;
     }

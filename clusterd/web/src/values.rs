@@ -46,7 +46,7 @@ pub struct MessageMemory {
 impl MessageMemory {
     pub fn new(adapter: &Adapter) -> MessageMemory {
         MessageMemory {
-            pool: Arc::clone(&adapter.memory),
+            pool: Arc::clone(adapter.memory()),
             json_bytes: 0,
             cell_count: 0,
             reservation: None,

@@ -166,14 +166,14 @@ async fn try_deliver(
     let body = tokio::select! {
         biased;
         body = read_body(&head.headers, body) => body?,
-        () = adapter.host.clock.sleep(BODY_WITHIN) => {
+        () = adapter.host().clock.sleep(BODY_WITHIN) => {
             let message = "the body has not arrived in time";
             let status = StatusCode::REQUEST_TIMEOUT;
             return Err(Refusal::new(status, SqlState::QUERY_CANCELED, message));
         }
     };
     // The source or its secret may just have been changed on another node.
-    let state = adapter.read_points.join().await?.state;
+    let state = adapter.read_points().join().await?.state;
     let source = find(state.catalog(), name).cloned();
     let Some((source, Some(Origin::Webhook(webhook)))) =
         source.as_ref().map(|item| (item, item.origin()))
@@ -220,7 +220,7 @@ async fn try_deliver(
         let _ = reply.send(webhooks.commit(&own, &source, rows).await);
         drop(places);
     };
-    drop(adapter.host.spawn.spawn("webhook", Box::pin(commit)));
+    drop(adapter.host().spawn.spawn("webhook", Box::pin(commit)));
     answer
         .await
         .unwrap_or_else(|_| Err(unknown_outcome().into()))
@@ -313,11 +313,11 @@ impl Webhooks {
         let txn = Txn {
             token: Token {
                 session: Session {
-                    gateway: adapter.gateway,
+                    gateway: adapter.gateway(),
                     number,
                 },
                 seq: last + 1,
-                base: adapter.env.storage().view().applied(),
+                base: adapter.env().storage().view().applied(),
             },
             // The columns of a source never change, and a dropped one has no shard.
             schema: vec![],
@@ -330,7 +330,7 @@ impl Webhooks {
             }],
             staged: 0,
         };
-        let outcome = adapter.committer.commit(txn).await;
+        let outcome = adapter.committer().commit(txn).await;
         self.sessions.lock().free.push((number, last + 1));
         match outcome? {
             Outcome::Committed { .. } => Ok(count),

@@ -571,9 +571,9 @@ impl Engine {
 }
 
 /// Each test must fail with its planted bug, and pass without it. The bug is planted in a child process,
-/// because the panic of a worker aborts the process.
+/// because the panic of a worker aborts the process. `caller` is the name of the test that calls this.
 #[cfg(debug_assertions)]
-pub fn check_planted_bugs(bugs: &[(&str, fn())]) {
+pub fn check_planted_bugs(caller: &str, bugs: &[(&str, fn())]) {
     const CHOSEN: &str = "PLANTED_BUG_INDEX";
     if let Ok(index) = std::env::var(CHOSEN) {
         let (bug, test) = bugs[index.parse::<usize>().unwrap()];
@@ -584,7 +584,7 @@ pub fn check_planted_bugs(bugs: &[(&str, fn())]) {
     }
     for (index, (bug, test)) in bugs.iter().enumerate() {
         let child = std::process::Command::new(std::env::current_exe().unwrap())
-            .args(["--ignored", "planted", "--nocapture"])
+            .args(["--ignored", "--exact", caller, "--nocapture"])
             .env(CHOSEN, index.to_string())
             .output()
             .unwrap();

@@ -21,7 +21,7 @@ use state::lock::LockMode;
 use table_engine::shard::Shard;
 
 pub(super) async fn reindex(attempt: &mut Attempt<'_>, shards: &[ShardId]) -> Result<Output> {
-    let env = &attempt.adapter.env;
+    let env = attempt.adapter.env();
     for id in shards {
         let keys = env
             .storage()
@@ -63,7 +63,7 @@ pub(super) async fn vacuum(
         let shards = Vec::from_iter(tables.iter().filter_map(shard));
         tokio::select! {
         biased;
-        purged = maintenance::vacuum(&attempt.adapter.env, &shards) => purged?,
+        purged = maintenance::vacuum(attempt.adapter.env(), &shards) => purged?,
         error = attempt.cancel.ended_early() => return Err(error.into()),
         }
         return Ok(done);

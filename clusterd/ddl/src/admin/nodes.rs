@@ -71,13 +71,13 @@ pub(crate) async fn change_node(
             }
             copies::await_copies(&departure(attempt), id).await?;
             // Check again: the wait may take minutes, and a PLACEMENT may have changed.
-            check_not_alone(&attempt.adapter.env.storage().view(), id)?;
+            check_not_alone(&attempt.adapter.env().storage().view(), id)?;
             departure(attempt).check_majority_remains(id)?;
         }
         NodeStatus::Draining => note_what_stays(attempt, &point.state, id),
         NodeStatus::Active => {}
     }
-    let may_have_parts = attempt.adapter.env.has_feature(Feature::Parts);
+    let may_have_parts = attempt.adapter.env().has_feature(Feature::Parts);
     let op = if status == NodeStatus::Removed && may_have_parts {
         NodeOp::RemoveIfCopied { node: id }
     } else {
@@ -133,7 +133,7 @@ fn check_removable(
     state: &State,
 ) -> Result<()> {
     let id = node.id.0;
-    if node.id == adapter.gateway.node {
+    if node.id == adapter.gateway().node {
         let message = format!("node {id} is the one that this session is connected to");
         return Err(
             SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
@@ -165,8 +165,8 @@ pub(crate) async fn create_join_token(
                     .with_hint("It gets one when all nodes that have founded it have started."),
             );
         };
-        let (token, hash) = Token::join(&attempt.adapter.host, &authority);
-        let now = point.state.time_by(attempt.adapter.env.wall_us());
+        let (token, hash) = Token::join(attempt.adapter.host(), &authority);
+        let now = point.state.time_by(attempt.adapter.env().wall_us());
         let expires_us = now.saturating_add(valid_for_us);
         change_nodes(
             attempt.adapter,
@@ -177,7 +177,7 @@ pub(crate) async fn create_join_token(
         // An open token delays a new authority, unless that was faster.
         if attempt
             .adapter
-            .env
+            .env()
             .storage()
             .view()
             .members()
@@ -205,7 +205,7 @@ pub(crate) async fn create_join_token(
 /// The number of the newest authority, and the certificate of the one that nodes which join will
 /// see. Waits a moment while it is being replaced: a token for the earlier one would be void soon.
 async fn authority(adapter: &Adapter) -> Option<(u32, Vec<u8>)> {
-    let (storage, clock) = (adapter.env.storage(), &adapter.host.clock);
+    let (storage, clock) = (adapter.env().storage(), &adapter.host().clock);
     let mut applied = storage.watch_applied();
     let is_settled = |state: &State| {
         let keys = state.members().keys();
@@ -241,7 +241,7 @@ pub(crate) async fn rotate_keys(
         );
     }
     let _committing = attempt.cancel.commit();
-    let keys = attempt.adapter.keys.get().cloned();
+    let keys = attempt.adapter.keys().cloned();
     let keys = keys.ok_or_else(|| SqlError::internal("a node without keys"))?;
     let (what, replaced) = match renew {
         RotateKeys::Secrets => {
@@ -278,7 +278,7 @@ async fn propose_command(
 ) -> Result<()> {
     // From here on the statement can no longer be cancelled: the log decides its outcome.
     let _committing = cancel.commit();
-    let outcomes = adapter.env.propose(&command).await?;
+    let outcomes = adapter.env().propose(&command).await?;
     match outcomes.into_iter().next() {
         Some(Outcome::Committed { .. }) => Ok(()),
         Some(Outcome::Invalid { reason }) => Err(SqlError::new(

@@ -39,7 +39,7 @@ pub(super) async fn check_in_passes(
 ) -> Result<ReadPoint, Failure> {
     // An earlier attempt may have locked out the writers.
     release_unused(attempt);
-    let _history = ReadLease::new(&attempt.adapter.leases, attempt.key().number, first.ts);
+    let _history = ReadLease::new(attempt.adapter.leases(), attempt.key().number, first.ts);
     let shard = first
         .state
         .catalog()

@@ -138,7 +138,7 @@ impl ClusterSettings {
             .flat_map(|id| catalog.services_of(*id))
             .count()
             + added;
-        let limit = adapter.config.pool_nodes_max as usize;
+        let limit = adapter.config().pool_nodes_max as usize;
         if added > 0 && all > limit {
             let message = format!("clusters would need {all} pool nodes, but the limit is {limit}");
             return Err(
@@ -146,7 +146,7 @@ impl ClusterSettings {
                     .with_hint("Use fewer replicas, or raise --pool-nodes-max."),
             );
         }
-        let state = adapter.env.storage().view();
+        let state = adapter.env().storage().view();
         let needed = STATE_COPIES
             * state
                 .shards()
@@ -172,7 +172,7 @@ impl ClusterSettings {
             .map_or(0, |size| self.replicas * size.processes as usize)
     }
 
-    /// Sets what is no field of [`Cluster`].
+    /// Sets the options that are not part of a [`catalog::ClusterDefinition`].
     pub fn option_ops(
         &self,
         old: &ClusterSettings,
@@ -195,7 +195,7 @@ impl ClusterSettings {
 }
 
 fn find_size(adapter: &Adapter, name: &str) -> Result<ClusterSize> {
-    let config = &adapter.config;
+    let config = adapter.config();
     let Some(size) = config.replica_sizes().find(|size| size.name == name) else {
         let names = Vec::from_iter(config.replica_sizes().map(|size| size.name.as_str()));
         return Err(invalid(format!("unknown cluster replica size \"{name}\""))

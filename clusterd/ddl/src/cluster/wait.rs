@@ -104,7 +104,7 @@ async fn commit(attempt: &mut Attempt<'_>, ops: Vec<CatalogOp>) -> Result<bool, 
 
 /// Returns false after the time-out.
 async fn await_ready(adapter: &Adapter, id: ClusterId, timeout_us: Option<u64>) -> Result<bool> {
-    let clock = &adapter.host.clock;
+    let clock = &adapter.host().clock;
     let began = clock.now();
     while !is_ready(adapter, id).await? {
         if timeout_us.is_some_and(|us| clock.now().since(began) >= Duration::from_micros(us)) {
@@ -117,10 +117,10 @@ async fn await_ready(adapter: &Adapter, id: ClusterId, timeout_us: Option<u64>) 
 
 /// Whether all replicas have built all dataflows from complete tables, and none is leaving.
 async fn is_ready(adapter: &Adapter, id: ClusterId) -> Result<bool> {
-    if adapter.env.read_index().await.is_err() {
+    if adapter.env().read_index().await.is_err() {
         return Ok(false);
     }
-    let state = adapter.env.storage().view();
+    let state = adapter.env().storage().view();
     let dropped = || SqlError::new(SqlState::UNDEFINED_OBJECT, "the cluster was dropped");
     let cluster = state.catalog().clusters.get(&id).ok_or_else(dropped)?;
     if incomplete_table(&state, id).is_some() {
@@ -130,9 +130,9 @@ async fn is_ready(adapter: &Adapter, id: ClusterId) -> Result<bool> {
         .members()
         .core_nodes()
         .map(|node| node.id)
-        .filter(|node| *node != adapter.env.node());
+        .filter(|node| *node != adapter.env().node());
     let led = adapter
-        .clusters
+        .clusters()
         .progress(others.collect())
         .await
         .remove(&id);
@@ -162,9 +162,9 @@ fn incomplete_table(state: &State, id: ClusterId) -> Option<String> {
 }
 
 async fn reasons(adapter: &Adapter, id: ClusterId) -> String {
-    adapter.clusters.refresh_process_reports().await;
-    node::lead::waiting_reasons(&adapter.clusters.reported_processes(), id)
-        .or_else(|| incomplete_table(&adapter.env.storage().view(), id))
+    adapter.clusters().refresh_process_reports().await;
+    node::lead::waiting_reasons(&adapter.clusters().reported_processes(), id)
+        .or_else(|| incomplete_table(&adapter.env().storage().view(), id))
         .unwrap_or_else(|| "its replicas are being built".to_owned())
 }
 

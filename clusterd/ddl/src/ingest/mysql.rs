@@ -23,7 +23,7 @@ pub(super) async fn ingest(
 ) -> Result<Refusals> {
     let (outside, clock) = (
         attempt.adapter.upstream_context(&point.state),
-        &attempt.adapter.host.clock,
+        &attempt.adapter.host().clock,
     );
     let source = source(outside, plan.source.id, connection)?;
     let found: &Found = match known {

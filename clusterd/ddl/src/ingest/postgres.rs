@@ -25,7 +25,7 @@ pub(super) async fn ingest(
 ) -> Result<Refusals> {
     let (outside, clock) = (
         attempt.adapter.upstream_context(&point.state),
-        &attempt.adapter.host.clock,
+        &attempt.adapter.host().clock,
     );
     let source = source(outside, &plan.source)?;
     let found: &Found = match known {

@@ -36,18 +36,18 @@ pub(super) async fn wait(
     view: GlobalId,
     role: &str,
 ) -> Result<bool> {
-    let clock = &adapter.host.clock;
+    let clock = &adapter.host().clock;
     // The view comes first: its errors are those of its readers, too.
     let mut plans: Vec<_> = pending.plans.iter().collect();
     plans.sort_by_key(|(item, _)| **item != view);
     let mut before = Duration::MAX;
     for _ in 0..ROUNDS_MAX {
-        let (began, ts) = (clock.now(), adapter.read_points.join().await?.ts);
+        let (began, ts) = (clock.now(), adapter.read_points().join().await?.ts);
         for (item, next) in &plans {
             let Err(error) = probe(adapter, catalog, next.dataflow, &next.plan, ts).await else {
                 continue;
             };
-            let now = adapter.read_points.join().await?;
+            let now = adapter.read_points().join().await?;
             let current = now.state.catalog().replacements.pending.get(&session);
             if error.is_compacted() || current != Some(pending) {
                 return Ok(false);
@@ -97,12 +97,12 @@ fn visible_to(role: &str, object: GlobalId, catalog: &Catalog, error: SqlError) 
 
 /// Gives the other replicas time to build the dataflows, so that one of them can be lost.
 async fn wait_for_replicas(adapter: &Adapter, pending: &Replacement) {
-    let clock = &adapter.host.clock;
+    let clock = &adapter.host().clock;
     let began = clock.now();
     let is_new = |id| pending.plans.values().any(|next| next.dataflow == id);
     while clock.now().since(began) < REPLICAS_WITHIN {
-        adapter.clusters.refresh_build_reports().await;
-        let builds = adapter.clusters.reported_builds();
+        adapter.clusters().refresh_build_reports().await;
+        let builds = adapter.clusters().reported_builds();
         if builds.iter().all(|of| of.hydrated || !is_new(of.dataflow)) {
             return;
         }
@@ -113,10 +113,10 @@ async fn wait_for_replicas(adapter: &Adapter, pending: &Replacement) {
 /// Gives sinks time to pass the switch or the SET FROM at `at`. Until then, their old inputs cannot
 /// be dropped, which is often the next statement.
 pub(crate) async fn wait_for_sinks(adapter: &Adapter, at: Timestamp) {
-    let clock = &adapter.host.clock;
+    let clock = &adapter.host().clock;
     let began = clock.now();
     let have_passed = || {
-        let state = adapter.env.storage().view();
+        let state = adapter.env().storage().view();
         let mut earlier = state.catalog().replans.earlier.iter();
         let mut sinks = state
             .catalog()

@@ -53,8 +53,8 @@ pub(super) fn waited_for(catalog: &Catalog, table: GlobalId) -> String {
 
 /// Waits until the table is complete, has failed or is gone.
 pub(super) async fn await_copy(adapter: &Adapter, table: GlobalId) {
-    let gaps = || open_gaps(&adapter.env.storage().view(), [table].into());
+    let gaps = || open_gaps(&adapter.env().storage().view(), [table].into());
     while gaps().iter().any(|gap| !gap.has_failed) {
-        adapter.host.clock.sleep(LOOK_EVERY).await;
+        adapter.host().clock.sleep(LOOK_EVERY).await;
     }
 }

@@ -44,7 +44,7 @@ pub(super) async fn written_rows(
 
 /// Whether the statement may change more than fits into a round.
 pub fn scans_large_table(adapter: &Adapter, compiled: &Compiled) -> bool {
-    matches!(compiled, Compiled::Dml(dml) if large_table(dml, &adapter.env.storage().view()).is_some())
+    matches!(compiled, Compiled::Dml(dml) if large_table(dml, &adapter.env().storage().view()).is_some())
 }
 
 /// The table that the statement scans, if it is large. A DELETE of more than one log entry counts

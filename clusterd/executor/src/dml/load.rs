@@ -36,7 +36,7 @@ pub(super) fn threshold(
     // The log needs less free space than parts, and takes the deletions from a table in memory by
     // position.
     let (files, table) = (
-        attempt.adapter.env.files(),
+        attempt.adapter.env().files(),
         attempt.txn.snapshot().view(point).0.shard(shard),
     );
     let is_in_memory = |table: &&Arc<Shard>| !table.has_parts() && table.bytes() > bytes as u64 / 4;
@@ -51,14 +51,14 @@ pub(super) fn threshold(
         return None;
     }
     Some(if locks_table(dml) {
-        attempt.adapter.env.files().config().tail_bytes
+        attempt.adapter.env().files().config().tail_bytes
     } else {
         bytes
     })
 }
 
 fn chunk_bytes(attempt: &Attempt<'_>, dml: &CompiledDml) -> usize {
-    let tail_bytes = attempt.adapter.env.files().config().tail_bytes;
+    let tail_bytes = attempt.adapter.env().files().config().tail_bytes;
     match dml.conflict.as_ref().and_then(|on| on.update.as_ref()) {
         // The subqueries of DO UPDATE run again for each chunk.
         Some(UpdatedRows::Query(_)) => load::CHUNK_BYTES
@@ -83,7 +83,7 @@ pub(super) async fn write_stream(
         .as_ref()
         .map(|clause| ReturningRows::new(attempt.context, clause, params, point.ts, &catalog));
     // The rows of RETURNING wait in parts that no table gets, with their numbers as keys.
-    let store = attempt.adapter.env.files().store();
+    let store = attempt.adapter.env().files().store();
     let (mut returned, mut numbers, mut count) = (RunWriter::new(&store), 0u64.., 0);
     let mut touched = Some(SpillingCounts::new(&store));
     if locks_table(dml) {

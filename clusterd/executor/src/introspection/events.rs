@@ -16,7 +16,7 @@ use system_catalog::table::Table;
 const DDL_EVENTS_MAX: usize = 1000;
 
 pub(super) fn events(attempt: &Attempt<'_>, table: &mut Table) -> Result<()> {
-    let state = attempt.adapter.env.storage().view();
+    let state = attempt.adapter.env().storage().view();
     let mut add = |unix_us, node: Datum<'static>, kind: &str, message: String| {
         table.add(&[
             ("occurred_at", timestamp(unix_us)),

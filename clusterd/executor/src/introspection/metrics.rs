@@ -48,7 +48,7 @@ pub(super) fn slow_links(attempt: &Attempt<'_>, table: &mut Table) {
             .seconds
             .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
         if let Some(remedy) =
-            time.and_then(|time| attempt.adapter.neighbours.slow_link_remedy(time))
+            time.and_then(|time| attempt.adapter.neighbours().slow_link_remedy(time))
         {
             table.add(&[
                 ("node_id", number(node.0)),

@@ -17,14 +17,14 @@ use system_catalog::table::Table;
 
 /// The nodes of the environment, as seen by this one.
 pub(super) fn liveness(adapter: &Adapter, state: &State, table: &mut Table) {
-    let status = adapter.env.group().status().borrow().clone();
-    let known = adapter.neighbours.known();
+    let status = adapter.env().group().status().borrow().clone();
+    let known = adapter.neighbours().known();
     let nodes = state.members().nodes().values();
     for node in nodes.filter(|node| node.status != NodeStatus::Removed) {
         let role = ("role", Datum::String(role(&status, node.id)));
         let id = ("node_id", number(node.id.0));
-        if node.id == adapter.env.node() {
-            let applied = number(adapter.env.storage().view().applied());
+        if node.id == adapter.env().node() {
+            let applied = number(adapter.env().storage().view().applied());
             table.add(&[
                 id,
                 role,
@@ -34,7 +34,7 @@ pub(super) fn liveness(adapter: &Adapter, state: &State, table: &mut Table) {
             continue;
         }
         let neighbour = known.get(&node.id);
-        let now = adapter.host.clock.now();
+        let now = adapter.host().clock.now();
         let silent_since = neighbour.and_then(|neighbour| neighbour.silent_since);
         let applied = neighbour.and_then(|neighbour| Some(neighbour.info.as_ref()?.applied));
         table.add(&[
@@ -59,8 +59,8 @@ pub(super) fn liveness(adapter: &Adapter, state: &State, table: &mut Table) {
 
 /// The zones, and what the loss of each would cost now.
 pub(super) fn zones(adapter: &Adapter, table: &mut Table) {
-    let (state, arena) = (adapter.env.storage().view(), RowArena::new());
-    for report in node::membership::zones::reports(&adapter.env, &state) {
+    let (state, arena) = (adapter.env().storage().view(), RowArena::new());
+    for report in node::membership::zones::reports(adapter.env(), &state) {
         let (survives, at_risk) = match &report.survival {
             Survival::Survives => (Datum::TRUE, Datum::Null),
             Survival::Unknown => (Datum::Null, Datum::Null),
@@ -98,10 +98,10 @@ fn role(status: &GroupStatus, node: NodeId) -> &'static str {
 
 /// The Raft groups that this node is a member of.
 pub(super) fn groups(adapter: &Adapter, catalog: &Catalog, table: &mut Table) {
-    let group = adapter.env.group();
+    let group = adapter.env().group();
     let status = group.status().borrow().clone();
     group_row("env", &status, group.progress(), &[], table);
-    for group in adapter.clusters.groups() {
+    for group in adapter.clusters().groups() {
         let GroupInfo {
             cluster,
             incarnation,
@@ -122,7 +122,7 @@ pub(super) fn groups(adapter: &Adapter, catalog: &Catalog, table: &mut Table) {
 /// The leader of each CLUSTER, according to the leaders' reports. If a leader cannot be reached,
 /// its last report is shown.
 pub(super) fn cluster_leaders(adapter: &Adapter, table: &mut Table) {
-    for (cluster, info) in adapter.clusters.leader_reports() {
+    for (cluster, info) in adapter.clusters().leader_reports() {
         table.add(&[
             ("cluster_id", number(cluster.0)),
             ("node_id", number(info.leader.0)),
@@ -149,11 +149,11 @@ pub(super) fn pooled_replicas(state: &State, table: &mut Table) {
 
 /// The replicas of each CLUSTER according to its leader, including those that are leaving.
 pub(super) fn replica_statuses(adapter: &Adapter, state: &State, table: &mut Table) {
-    let progress = adapter.clusters.reported_replicas();
+    let progress = adapter.clusters().reported_replicas();
     let progress = progress.iter().flat_map(|led| &led.replicas);
     let progress: BTreeMap<ReplicaId, &ReplicaProgress> =
         progress.map(|of| (of.replica, of)).collect();
-    for (cluster, info) in adapter.clusters.leader_reports() {
+    for (cluster, info) in adapter.clusters().leader_reports() {
         let leaving: BTreeMap<ReplicaId, Leaving> = state.members().leaving(cluster).collect();
         let workers = state.catalog().clusters.get(&cluster).map(|c| c.workers);
         for replica in info.replicas {
@@ -178,7 +178,7 @@ pub(super) fn replica_statuses(adapter: &Adapter, state: &State, table: &mut Tab
 
 /// The processes of each replica, according to their nodes.
 pub(super) fn processes(adapter: &Adapter, catalog: &Catalog, table: &mut Table) {
-    for of in adapter.clusters.reported_processes() {
+    for of in adapter.clusters().reported_processes() {
         let Some(cluster) = catalog.clusters.get(&of.cluster) else {
             continue;
         };
@@ -221,7 +221,7 @@ pub(super) fn processes(adapter: &Adapter, catalog: &Catalog, table: &mut Table)
 
 /// `mz_cluster_replica_status_history`. Only the current status of each process is known.
 pub(super) fn process_statuses(adapter: &Adapter, table: &mut Table) {
-    for of in adapter.clusters.reported_processes() {
+    for of in adapter.clusters().reported_processes() {
         let status = if matches!(of.state, ProcessState::Started { .. }) {
             "online"
         } else {
@@ -246,7 +246,7 @@ pub(super) fn process_statuses(adapter: &Adapter, table: &mut Table) {
 /// The progress of each view and index on each replica, according to the replicas' nodes.
 pub(super) fn hydration(adapter: &Adapter, catalog: &Catalog, table: &mut Table) {
     let objects = served_objects(catalog);
-    for of in adapter.clusters.reported_builds() {
+    for of in adapter.clusters().reported_builds() {
         let Some(object) = objects.get(&of.dataflow) else {
             continue;
         };
@@ -277,14 +277,14 @@ pub(super) fn server_authority(adapter: &Adapter, state: &State, table: &mut Tab
         let certificate = mesh::ca::certificate_to_pem(&authority.certificate);
         table.add(&[
             ("certificate", Datum::String(&certificate)),
-            ("is_used", Datum::Bool(adapter.config.tls_cert.is_none())),
+            ("is_used", Datum::Bool(adapter.config().tls_cert.is_none())),
         ]);
     }
 }
 
 /// The sizes that this node offers.
 pub(super) fn replica_sizes(adapter: &Adapter, table: &mut Table) {
-    for size in adapter.config.replica_sizes() {
+    for size in adapter.config().replica_sizes() {
         table.add(&[
             ("size", Datum::String(&size.name)),
             ("processes", number(size.processes.into())),
@@ -328,7 +328,7 @@ fn group_row(
 
 /// This node's connections to the others.
 pub(super) fn mesh_links(adapter: &Adapter, table: &mut Table) {
-    for link in adapter.env.transport().stats() {
+    for link in adapter.env().transport().stats() {
         let mesh::LinkStats {
             peer,
             lane,
@@ -346,7 +346,7 @@ pub(super) fn mesh_links(adapter: &Adapter, table: &mut Table) {
             queued_bytes,
             last_error,
         } = link;
-        let rtt = adapter.neighbours.round_trip(peer, lane).or(rtt);
+        let rtt = adapter.neighbours().round_trip(peer, lane).or(rtt);
         let error = last_error.as_deref().map_or(Datum::Null, Datum::String);
         table.add(&[
             ("node_id", number(peer.0)),
@@ -400,7 +400,7 @@ pub(super) fn maintained_bytes(
         *on_disk.entry((of.replica, of.dataflow)).or_insert(0) += of.disk_bytes;
     }
     let (objects, mut sizes) = (served_objects(catalog), BTreeMap::new());
-    for of in adapter.clusters.reported_builds() {
+    for of in adapter.clusters().reported_builds() {
         let Some(object) = objects.get(&of.dataflow) else {
             continue;
         };

@@ -78,7 +78,7 @@ pub(super) fn statistics(
             Some((dataflow, item.id.to_string()))
         })
         .collect();
-    for (replica, report) in attempt.adapter.clusters.reported_operators().iter() {
+    for (replica, report) in attempt.adapter.clusters().reported_operators().iter() {
         let Some(id) = objects.get(&(report.dataflow, report.plan_hash)) else {
             continue;
         };

@@ -12,7 +12,7 @@ use system_catalog::environment::database_oid;
 use system_catalog::table::Table;
 
 pub(super) fn copies(attempt: &Attempt<'_>, table: &mut Table) -> Result<()> {
-    let state = attempt.adapter.env.storage().view();
+    let state = attempt.adapter.env().storage().view();
     let catalog = state.catalog();
     let guard = Authorizer::of(catalog, attempt.context.role())?;
     for (_, of) in &attempt.reports().sessions {
@@ -49,7 +49,7 @@ pub(super) fn copies(attempt: &Attempt<'_>, table: &mut Table) -> Result<()> {
 }
 
 pub(super) fn loads(attempt: &Attempt<'_>, table: &mut Table) -> Result<()> {
-    let state = attempt.adapter.env.storage().view();
+    let state = attempt.adapter.env().storage().view();
     let catalog = state.catalog();
     let guard = Authorizer::of(catalog, attempt.context.role())?;
     for (node, of) in &attempt.reports().sessions {

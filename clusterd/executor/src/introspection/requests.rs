@@ -45,10 +45,10 @@ pub(crate) fn request_reports<'a>(
 
 async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
     let reads = |any: &[&str]| any.iter().any(|name| names.contains(name));
-    let clusters = &adapter.clusters;
+    let clusters = adapter.clusters();
     let activity = reads(&["pg_stat_activity", "mz_session_activity"]);
     let progress = reads(&["pg_stat_progress_copy", "mz_load_progress"]);
-    let request_lags = || clusters.lags(adapter.monitor.settled());
+    let request_lags = || clusters.lags(adapter.monitor().settled());
     let (
         sessions,
         statements,
@@ -98,7 +98,7 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
         ),
         when(
             activity || reads(&["pg_locks", "mz_lock_waits"]),
-            locks::report(&adapter.env, reads(&["pg_locks"]))
+            locks::report(adapter.env(), reads(&["pg_locks"]))
         ),
         when(
             reads(&["pg_stat_activity"]),
@@ -125,7 +125,7 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
         ),
         when(
             reads(&["pg_sequences", "mz_sequence_values"]),
-            adapter.sequences.refresh_positions()
+            adapter.sequences().refresh_positions()
         ),
     );
     // These reports cover all objects, and mostly no session waits for one.

@@ -57,7 +57,7 @@ pub(super) fn role_of(session: &SessionReport, catalog: &Catalog) -> Option<Role
 }
 
 pub(super) fn pg_stat_activity(attempt: &Attempt<'_>, table: &mut Table) -> Result<()> {
-    let state = attempt.adapter.env.storage().view();
+    let state = attempt.adapter.env().storage().view();
     let catalog = state.catalog();
     let guard = Authorizer::of(catalog, attempt.context.role())?;
     let time = |time: Option<PgTimestamp>| time.map_or(Datum::Null, Datum::TimestampTz);
@@ -165,7 +165,7 @@ pub(super) fn pg_stat_gssapi(reports: &Reports, table: &mut Table) {
 }
 
 pub(super) fn session_activity(attempt: &Attempt<'_>, table: &mut Table) -> Result<()> {
-    let state = attempt.adapter.env.storage().view();
+    let state = attempt.adapter.env().storage().view();
     let catalog = state.catalog();
     let guard = Authorizer::of(catalog, attempt.context.role())?;
     let mut causes = WaitCauses {
@@ -184,7 +184,7 @@ pub(super) fn session_activity(attempt: &Attempt<'_>, table: &mut Table) -> Resu
             .or_default()
             .extend(&wait.blocked_by);
     }
-    for build in attempt.adapter.clusters.reported_builds() {
+    for build in attempt.adapter.clusters().reported_builds() {
         *causes.hydrated.entry(build.dataflow).or_default() |= build.hydrated;
     }
     for (node, of) in &attempt.reports().sessions {

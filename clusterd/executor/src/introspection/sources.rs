@@ -193,7 +193,7 @@ fn connectors_here<'a>(
 
 fn is_paused(adapter: &Adapter, item: &Item) -> bool {
     let cluster = item.connector_cluster();
-    cluster.is_some_and(|cluster| !adapter.clusters.has_replicas(cluster))
+    cluster.is_some_and(|cluster| !adapter.clusters().has_replicas(cluster))
 }
 
 /// Status, hint and node of a source that does not store them: a webhook or a COUNTER.
@@ -206,9 +206,9 @@ fn plain_status(
         return ("running", None, None);
     };
     if !state.catalog().level.has(Feature::SourcesOnClusters) {
-        return ("running", None, adapter.env.leader());
+        return ("running", None, adapter.env().leader());
     }
-    match adapter.clusters.ordered_node(cluster, item.id) {
+    match adapter.clusters().ordered_node(cluster, item.id) {
         _ if is_paused(adapter, item) => ("paused", Some(PAUSED_HINT), None),
         Some(node) => ("running", None, Some(node)),
         None => ("starting", None, None),
@@ -233,7 +233,7 @@ fn connector_state(adapter: &Adapter, state: &State, item: &Item) -> ConnectorSt
     let awaits_resume = item.sink().is_some_and(|sink| sink.options.is_paused);
     let is_paused = awaits_resume || is_paused(adapter, item);
     let node = gateway.map(|gateway| gateway.node).filter(|_| !is_paused);
-    let neighbours = adapter.neighbours.known();
+    let neighbours = adapter.neighbours().known();
     let silent_since = node.and_then(|node| neighbours.get(&node)?.silent_since);
     let copies = connector_config::copies(state.catalog(), item.id);
     let is_known = |(id, copy)| progress.tables.get(id).is_some_and(|t| t.copy == copy);
@@ -256,7 +256,7 @@ fn connector_state(adapter: &Adapter, state: &State, item: &Item) -> ConnectorSt
             "node {node}, which runs the source, does not answer"
         ));
         source.hint = Some("Another node with a replica of its CLUSTER takes over.".to_owned());
-        let silence = adapter.host.clock.now().since(since).as_micros();
+        let silence = adapter.host().clock.now().since(since).as_micros();
         let since = adapter
             .now()
             .0

@@ -13,7 +13,7 @@ use system_catalog::environment::database_oid;
 use system_catalog::table::Table;
 
 pub(super) fn pg_stat_statements(attempt: &Attempt<'_>, table: &mut Table) -> Result<()> {
-    let state = attempt.adapter.env.storage().view();
+    let state = attempt.adapter.env().storage().view();
     let guard = Authorizer::of(state.catalog(), attempt.context.role())?;
     let mut sums: BTreeMap<StatementKey, StatementReport> = BTreeMap::new();
     for (_, of) in &attempt.reports().statements {
@@ -70,7 +70,7 @@ fn add(sum: &mut StatementReport, other: &StatementReport) {
 
 /// `pg_stat_statements_reset`.
 pub(crate) async fn reset(attempt: &mut Attempt<'_>) -> Result<()> {
-    let storage = attempt.adapter.env.storage();
+    let storage = attempt.adapter.env().storage();
     if !Authorizer::of(storage.view().catalog(), attempt.context.role())?.is_superuser() {
         let message = "permission denied for function pg_stat_statements_reset";
         return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));

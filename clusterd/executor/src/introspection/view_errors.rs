@@ -12,7 +12,10 @@ use system_catalog::table::Table;
 
 /// An error may quote values, so only relations that the role may read are asked.
 pub(super) async fn request(attempt: &Attempt<'_>, point: &ReadPoint) -> Vec<(GlobalId, SqlError)> {
-    let (catalog, latest) = (point.state.catalog(), attempt.adapter.env.storage().view());
+    let (catalog, latest) = (
+        point.state.catalog(),
+        attempt.adapter.env().storage().view(),
+    );
     let guard = Authorizer::of(latest.catalog(), attempt.context.role()).ok();
     let may_read = |item: &&Item| {
         let relation = if let ItemKind::Index(index) = &item.kind {

@@ -48,7 +48,7 @@ pub async fn analyze(
     point: &ReadPoint,
     timing: bool,
 ) -> Result<Analysis, Failure> {
-    let clock = Arc::clone(&attempt.adapter.host.clock);
+    let clock = Arc::clone(&attempt.adapter.host().clock);
     let recorder = Arc::new(Recorder {
         began: clock.now(),
         clock,

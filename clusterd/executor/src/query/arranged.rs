@@ -118,7 +118,7 @@ impl ArrangedInputs {
         let _waiting = context
             .activity
             .map(|of| of.waiting(Wait::Peek(first.export)));
-        let (clusters, unused) = (&context.adapter.clusters, Arc::new(Mfp::identity(0)));
+        let (clusters, unused) = (context.adapter.clusters(), Arc::new(Mfp::identity(0)));
         let take = |of: &Arrangement| {
             let request = peek_request(context, catalog, of.export, ts, Arc::clone(&unused));
             let cluster = of.cluster;
@@ -244,10 +244,10 @@ impl ArrangedInputs {
         let _waiting = context
             .activity
             .map(|of| of.waiting(Wait::Peek(first.export)));
-        context.adapter.metrics.fetch_rounds.inc();
+        context.adapter.metrics().fetch_rounds.inc();
         let fetch = |(of, query): &(Arrangement, RemoteQuery)| {
             let (request, cluster) = (remote_request(context, catalog, of, query, ts), of.cluster);
-            let clusters = &context.adapter.clusters;
+            let clusters = context.adapter.clusters();
             async move { clusters.peek(cluster, request?).await }
         };
         let fetched: Vec<_> = pending.iter().map(fetch).collect();

@@ -209,7 +209,7 @@ impl SuspendedQuery {
     /// The next page, and the query unless that page has all rows.
     fn next_page(mut self, last: &PageRows) -> Result<(PageRows, Option<SuspendedQuery>)> {
         if Bug::PageSeesLaterWrites.is_active() {
-            self.view.state = self.adapter.env.storage().view();
+            self.view.state = self.adapter.env().storage().view();
             self.view.ts = self.view.state.last_ts();
         }
         self.page_rows = self.page_rows.saturating_mul(PAGE_GROWTH);
@@ -258,7 +258,7 @@ impl SuspendedQuery {
                 work_rows_max: page.map_or(u64::MAX, |page| page.work_rows_max),
                 check: &check,
             },
-            threads: &adapter.helpers,
+            threads: adapter.helpers(),
             time: Some(view.ts),
             paths: self.paths,
         };

@@ -183,7 +183,7 @@ fn tables_to_lock<'a>(
 
 /// How many rows may have to be skipped.
 fn spare_rows(adapter: &Adapter, misses: u32, tables: &[Table<'_>]) -> u64 {
-    let view = adapter.env.storage().view();
+    let view = adapter.env().storage().view();
     let locked = tables.iter().map(|t| view.locks().rows_of(t.shard) as u64);
     let rows = locked.sum::<u64>() + SPARE_ROWS;
     // Each miss doubles it.
@@ -221,7 +221,7 @@ async fn lock_rows(
     if attempt.held_locks().are_newer() {
         // Before the locks in the log, which cost more and last until the transaction ends.
         check_as_read(attempt.adapter, tables, targets.values(), since)?;
-        let latest = attempt.adapter.env.storage().view();
+        let latest = attempt.adapter.env().storage().view();
         if order.is_some_and(|reads| {
             reads
                 .checks(point)
@@ -231,7 +231,7 @@ async fn lock_rows(
         }
     }
     let missing: Choice = {
-        let view = attempt.adapter.env.storage().view();
+        let view = attempt.adapter.env().storage().view();
         let missing = targets
             .values()
             .filter(|target| !holds_lock(attempt, &view, target));
@@ -276,7 +276,7 @@ async fn lock_free_rows(
     let wanted = wanted.map_or(usize::MAX, |n| usize::try_from(n).unwrap_or(usize::MAX));
     let (mut free, mut has_changed) = (vec![], false);
     {
-        let view = attempt.adapter.env.storage().view();
+        let view = attempt.adapter.env().storage().view();
         let me = identity(attempt);
         let is_free = view.locks().free_for(&me);
         for (i, choice) in choices.iter().enumerate() {
@@ -323,7 +323,7 @@ async fn lock_free_rows(
         }
     }
     {
-        let view = attempt.adapter.env.storage().view();
+        let view = attempt.adapter.env().storage().view();
         let is_mine = |i: &usize| {
             choices[*i]
                 .iter()
@@ -439,7 +439,7 @@ fn check_as_read<'t>(
     mut locked: impl Iterator<Item = &'t LockTarget>,
     since: Timestamp,
 ) -> Result<(), Failure> {
-    let view = adapter.env.storage().view();
+    let view = adapter.env().storage().view();
     let mut whole = tables.iter().filter(|table| table.key.is_none());
     let is_as_read = |shard| {
         let shard = view.shard(shard);
@@ -470,7 +470,7 @@ fn check_as_read<'t>(
 }
 
 fn not_obtained(attempt: &Attempt<'_>, tables: &[Table<'_>], wanted: &[LockTarget]) -> SqlError {
-    let view = attempt.adapter.env.storage().view();
+    let view = attempt.adapter.env().storage().view();
     let me = identity(attempt);
     let is_free = view.locks().free_for(&me);
     let taken = wanted.iter().find(|target| !is_free(target));

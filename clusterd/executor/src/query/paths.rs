@@ -59,7 +59,7 @@ pub async fn estimated_paths(
     let opened = tokio::select! {
         biased;
         opened = ArrangedInputs::open(PeekContext::of(attempt), inputs, point.state.catalog(), point.ts) => opened.ok(),
-        () = attempt.adapter.host.clock.sleep(SNAPSHOTS_WITHIN) => None,
+        () = attempt.adapter.host().clock.sleep(SNAPSHOTS_WITHIN) => None,
     };
     let arranged = opened.unwrap_or_else(|| ArrangedInputs::unopened(inputs));
     let (view, check) = (own_view(attempt.txn, point), || attempt.cancel.check());

@@ -222,7 +222,7 @@ impl PlanRead<'_> {
             )
         };
         let _waiting = attempt.activity().waiting(Wait::Peek(export));
-        match attempt.adapter.clusters.peek(cluster, request).await {
+        match attempt.adapter.clusters().peek(cluster, request).await {
             Ok(rows) => Ok(Answer::Memory(rows)),
             Err(error) => {
                 let failure = read_failure(attempt, (export, cluster), error, exec, point, as_of);
@@ -253,7 +253,7 @@ impl PlanRead<'_> {
             catalog_version: point.state.catalog().version,
             relaxed: attempt.context.settings.relaxed_reads(),
         };
-        let clusters = &attempt.adapter.clusters;
+        let clusters = attempt.adapter.clusters();
         let rows = match &self.budget.recorder {
             Some(recorder) => recorder.query(clusters, cluster, query, exec).await,
             None => clusters.query(cluster, query).await,

@@ -84,8 +84,8 @@ impl QueryRunner {
                 let _place = self.long_run.lock().await;
                 let _turn = self
                     .adapter
-                    .subscriptions
-                    .long_run_turn(&self.adapter.host)
+                    .subscriptions()
+                    .long_run_turn(self.adapter.host())
                     .await;
                 host::block_in_place(|| self.evaluate(query, &arranged, false))
             };

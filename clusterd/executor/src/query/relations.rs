@@ -315,7 +315,7 @@ impl Relations for GatewayRelations<'_> {
     }
 
     fn random_cost(&self, id: GlobalId) -> u64 {
-        let cache_bytes = self.session.adapter.env.files().config().cache_bytes;
+        let cache_bytes = self.session.adapter.env().files().config().cache_bytes;
         match self
             .shard_of(id)
             .and_then(|shard| self.view.state.shard(shard))

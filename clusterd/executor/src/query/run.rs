@@ -68,7 +68,7 @@ impl QueryRun<'_> {
                 return rows.map_err(RunError::Here);
             }
             // Several fetches may take longer than history is kept for a single statement.
-            _lease = Some(attempt.adapter.leases.subscribe(ts));
+            _lease = Some(attempt.adapter.leases().subscribe(ts));
             let fetched = arranged.fetch(PeekContext::of(attempt), catalog, ts).await;
             fetched.map_err(|failure| match failure.error.kind() {
                 ErrorKind::LimitExceeded => RunError::Network(failure.error),
@@ -186,7 +186,7 @@ impl QueryRun<'_> {
                 },
                 check: &check,
             },
-            threads: &attempt.adapter.helpers,
+            threads: attempt.adapter.helpers(),
             time,
             paths: attempt.context.settings.path_choice(),
         };

@@ -106,7 +106,7 @@ impl DriverConfig {
             Arc::clone(&self.subscriber.runner.cancel),
         );
         let ((queue, receiver), (started, start)) = (
-            SubscribeQueue::for_client(adapter.memory.bytes_max()),
+            SubscribeQueue::for_client(adapter.memory().bytes_max()),
             oneshot::channel(),
         );
         let mut driver = Driver {
@@ -114,7 +114,7 @@ impl DriverConfig {
             queue,
             upper: as_of,
             begin: as_of,
-            lease: adapter.leases.subscribe(as_of),
+            lease: adapter.leases().subscribe(as_of),
             retry: (0, 0),
         };
         let work = async move {
@@ -128,13 +128,15 @@ impl DriverConfig {
             queue: receiver,
             admission,
             cancel,
-            task: OwnedTask::spawn(&adapter.host, "subscription", Box::pin(work)),
+            task: OwnedTask::spawn(adapter.host(), "subscription", Box::pin(work)),
         }
     }
 
     pub async fn changes(&self, stage: Stage) -> Result<Changes> {
         let adapter = self.subscriber.adapter();
-        let lease = adapter.leases.subscribe(stage.dataflow.as_of.unwrap_or(0));
+        let lease = adapter
+            .leases()
+            .subscribe(stage.dataflow.as_of.unwrap_or(0));
         Changes::begin(
             adapter,
             stage,
@@ -387,7 +389,7 @@ impl Driver {
             mut permit,
         }: Bridge,
     ) -> Result<Source> {
-        let clock = Arc::clone(&self.config.subscriber.adapter().host.clock);
+        let clock = Arc::clone(&self.config.subscriber.adapter().host().clock);
         let mut lasting = clock.sleep(SHORT_BRIDGE);
         loop {
             let SubscribeBatch { updates, upper, .. } = {
@@ -543,6 +545,6 @@ impl Driver {
     }
 
     fn latest(&self) -> Arc<State> {
-        self.config.subscriber.adapter().env.storage().view()
+        self.config.subscriber.adapter().env().storage().view()
     }
 }

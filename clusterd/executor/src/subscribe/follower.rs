@@ -112,7 +112,7 @@ impl Follower {
         params: Vec<(Row, SqlType)>,
         as_of: Timestamp,
     ) -> Follower {
-        let subscriptions = &subscriber.adapter().subscriptions;
+        let subscriptions = subscriber.adapter().subscriptions();
         subscriptions.metrics.shared.inc();
         Follower {
             subscriber: Arc::clone(subscriber),
@@ -156,7 +156,12 @@ impl Follower {
                     rows_read: 0,
                 }
             } else {
-                self.subscriber.adapter().subscriptions.metrics.starts.inc();
+                self.subscriber
+                    .adapter()
+                    .subscriptions()
+                    .metrics
+                    .starts
+                    .inc();
                 self.run(&mir, &plan.indexes, as_of, WorkLimit::Linear, bytes_max)
                     .await?
             };
@@ -206,7 +211,7 @@ impl Follower {
         for watch in &self.watches {
             upper = upper.min(watch.stream().reach(time).await?);
         }
-        let storage = self.subscriber.adapter().env.storage();
+        let storage = self.subscriber.adapter().env().storage();
         loop {
             let (last_ts, applied) = {
                 let state = storage.view();
@@ -339,7 +344,12 @@ impl Follower {
         let Some(others) = &input.delta else {
             return Ok(None);
         };
-        self.subscriber.adapter().subscriptions.metrics.deltas.inc();
+        self.subscriber
+            .adapter()
+            .subscriptions()
+            .metrics
+            .deltas
+            .inc();
         self.partners.take_if(|partners| partners.input != place);
         if let Some(delta) = self.small_delta(place, &rows, time).await {
             return Ok(Some(delta));
@@ -456,7 +466,7 @@ impl Follower {
         }
         self.subscriber
             .adapter()
-            .subscriptions
+            .subscriptions()
             .metrics
             .refreshes
             .inc();
@@ -478,7 +488,7 @@ impl Follower {
     /// Follows a dataflow of the query from now on. Equal followers share it.
     fn use_dataflow(&mut self) -> Result<(), Interruption> {
         let (subscriber, definition) = (&self.subscriber, &self.plan.definition);
-        let state = subscriber.adapter().env.storage().view();
+        let state = subscriber.adapter().env().storage().view();
         if !self.plan.is_current(state.catalog()) {
             return Err(Interruption::Outdated);
         }
@@ -523,7 +533,7 @@ impl Follower {
         bytes_max: Option<usize>,
     ) -> Result<RecordedRows, Interruption> {
         let view = &TableView {
-            state: self.subscriber.adapter().env.storage().view(),
+            state: self.subscriber.adapter().env().storage().view(),
             ts,
             check_since: true,
         };
@@ -546,7 +556,7 @@ impl Follower {
     }
 
     fn stream_time(&self) -> Timestamp {
-        let now = self.subscriber.adapter().env.storage().view().last_ts();
+        let now = self.subscriber.adapter().env().storage().view().last_ts();
         if self.upper + STREAM_AGE_MAX_US > now {
             self.upper - 1
         } else {
@@ -621,7 +631,12 @@ impl Follower {
 
 impl Drop for Follower {
     fn drop(&mut self) {
-        self.subscriber.adapter().subscriptions.metrics.shared.dec();
+        self.subscriber
+            .adapter()
+            .subscriptions()
+            .metrics
+            .shared
+            .dec();
     }
 }
 

@@ -98,7 +98,7 @@ impl LivePlans {
             [
                 attempt.context.plan_key(catalog),
                 catalog.version,
-                attempt.adapter.clusters.indexes_version(),
+                attempt.adapter.clusters().indexes_version(),
             ],
         );
         let mut plan = match self.0.get(&key) {
@@ -272,7 +272,7 @@ impl BoundLiveQuery {
     ) -> BoxFuture<'static, Result<Started, Interruption>> {
         Box::pin(async move {
             let (token, fingerprint) = {
-                let state = subscriber.adapter().env.storage().view();
+                let state = subscriber.adapter().env().storage().view();
                 (
                     token.filter(|token| {
                         token.time <= now && resume::is_genuine(&state, self.identity, *token)
@@ -282,7 +282,7 @@ impl BoundLiveQuery {
             };
             let _lease = subscriber
                 .adapter()
-                .leases
+                .leases()
                 .subscribe(token.map_or(now, |token| token.time));
             let query_at = |time| LiveQuery {
                 plan: Arc::clone(&self.plan),

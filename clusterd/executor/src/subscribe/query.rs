@@ -55,8 +55,8 @@ impl Query {
     /// node's.
     pub fn plan(self, catalog: &Catalog, adapter: &Adapter) -> Result<Planned> {
         let (state, built) = (
-            adapter.env.storage().view(),
-            adapter.clusters.built_indexes(),
+            adapter.env().storage().view(),
+            adapter.clusters().built_indexes(),
         );
         let shard_rows = |id| state.shard_rows(id);
         self.plan_with(catalog, &|query| {

@@ -99,11 +99,11 @@ pub(super) async fn check(
     token: ResumeToken,
     identity: Option<Digest>,
 ) -> Result<()> {
-    let is_genuine =
-        identity.is_some_and(|identity| is_genuine(&adapter.env.storage().view(), identity, token));
+    let is_genuine = identity
+        .is_some_and(|identity| is_genuine(&adapter.env().storage().view(), identity, token));
     let reason = if token.fingerprint.is_some() && !is_genuine {
         "its definition, or a value such as now(), has changed"
-    } else if token.time > adapter.read_points.join().await?.ts {
+    } else if token.time > adapter.read_points().join().await?.ts {
         "the token is from another environment"
     } else {
         return Ok(());

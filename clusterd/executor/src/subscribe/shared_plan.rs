@@ -290,7 +290,7 @@ impl Input {
 fn optimize(definition: &Definition, adapter: &Adapter) -> Result<Option<(Mir, QueryInputs)>> {
     let (definitions, built) = (
         ViewDefinitions::maintained(definition.any_time),
-        adapter.clusters.built_indexes(),
+        adapter.clusters().built_indexes(),
     );
     let mut oracle = CatalogOracle::new(&definition.catalog, &definitions);
     oracle.built = Some(&built.indexes);

@@ -26,7 +26,7 @@ impl Subscriber {
     pub fn new(attempt: &Attempt<'_>, timeout: Option<Duration>) -> Arc<Subscriber> {
         let adapter = Arc::clone(attempt.adapter);
         // The session's own handle belongs to its next statements.
-        let cancel = Arc::new(CancelHandle::new(Arc::clone(&adapter.host.clock)));
+        let cancel = Arc::new(CancelHandle::new(Arc::clone(&adapter.host().clock)));
         cancel.attach(Arc::clone(attempt.memory), None);
         Arc::new(Subscriber {
             wake: Arc::default(),
@@ -37,7 +37,7 @@ impl Subscriber {
                 .known("clusterd.dataflows_max")
                 .parse()
                 .ok(),
-            idle_turns: adapter.subscriptions.idle_turns(),
+            idle_turns: adapter.subscriptions().idle_turns(),
             runner: QueryRunner {
                 adapter,
                 cancel,
@@ -59,7 +59,7 @@ impl Subscriber {
 
     pub(super) fn dataflow_permit(&self) -> Result<DataflowPermit> {
         self.adapter()
-            .subscriptions
+            .subscriptions()
             .dataflow_permit(&self.role, self.dataflows_max)
     }
 
@@ -81,7 +81,7 @@ impl Subscriber {
             if let Some(hit) = first_hit() {
                 // A view without tables announces its changes long before their time.
                 return hit
-                    .min(self.adapter().env.storage().view().last_ts())
+                    .min(self.adapter().env().storage().view().last_ts())
                     .max(upper);
             }
             tokio::select! {

@@ -17,7 +17,7 @@ fn import_snapshot(attempt: &mut Attempt<'_>, id: SnapshotId) -> Result<()> {
         let message = "SET TRANSACTION SNAPSHOT must be called before any query";
         return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
     }
-    let point = attempt.adapter.exported.lock().get(&id).cloned();
+    let point = attempt.adapter.exported_snapshot(id);
     let point = point.ok_or_else(|| {
         SqlError::new(
             SqlState::INVALID_PARAMETER_VALUE,

@@ -156,7 +156,7 @@ pub async fn lock_statement(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Res
         locks::level(attempt.adapter),
     );
     lock_or_retry(attempt, wanted).await?;
-    let latest = attempt.adapter.env.storage().view();
+    let latest = attempt.adapter.env().storage().view();
     if latest.last_ts() > point.ts {
         if attempt.held_locks().are_newer() {
             let claims = attempt.claims();
@@ -285,7 +285,7 @@ pub(super) fn commit_locks(attempt: &mut Attempt<'_>) -> WantedLocks {
 /// committing. A large write is not compared row by row, so these may be rows that it has not
 /// claimed.
 pub(super) fn locked_by_others(attempt: &Attempt<'_>) -> Vec<(LockObject, RowLockMode)> {
-    let view = attempt.adapter.env.storage().view();
+    let view = attempt.adapter.env().storage().view();
     if view.locks().is_empty() {
         return vec![];
     }

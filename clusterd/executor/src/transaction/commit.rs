@@ -44,13 +44,13 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
             attempt
                 .txn
                 .writes_mut()
-                .replicate_loads(&attempt.adapter.env),
+                .replicate_loads(attempt.adapter.env()),
         )
         .await?;
     }
     let unlocked = lock_commit(attempt).await?;
     let depends_on_catalog = attempt.txn.depends_on_catalog();
-    let _restarts = (attempt.adapter.sequences).begin_commit(attempt.txn.sequences_mut());
+    let _restarts = (attempt.adapter.sequences()).begin_commit(attempt.txn.sequences_mut());
     let mut checks = attempt.txn.checks();
     if !unlocked.locks.is_empty() {
         checks.insert(0, Check::Locks(unlocked.locks.clone()));
@@ -97,7 +97,7 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
         .catalog_ops
         .iter()
         .any(CatalogOp::changes_catalog)
-        .then(|| lacking_trees(&attempt.adapter.env.storage().view()));
+        .then(|| lacking_trees(&attempt.adapter.env().storage().view()));
     let indexes = created_indexes(&txn.catalog_ops);
     let temporary_schema = created_schema(&txn.catalog_ops);
     let slots = slots_of_dropped(attempt.adapter, &txn.catalog_ops);
@@ -120,7 +120,7 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
             audit::log(&events);
             if hears_itself {
                 // As in PostgreSQL, a client gets its own notifications before its next statement.
-                let _ = Box::pin(attempt.adapter.env.wait_for_time(ts)).await;
+                let _ = Box::pin(attempt.adapter.env().wait_for_time(ts)).await;
             }
             if let Some(schema) = temporary_schema {
                 attempt.context.note_temporary_schema(schema, ts);
@@ -155,7 +155,7 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
         Outcome::NotLocked(NotLocked::Lost) => Some(Failure::Final(lost_locks())),
         Outcome::TokenExpired => Some(Failure::Final(unknown_outcome())),
         other => {
-            let state = attempt.adapter.env.storage().view();
+            let state = attempt.adapter.env().storage().view();
             Some(Failure::Rejected(rejection::rejection(
                 attempt.context,
                 attempt.txn,
@@ -187,7 +187,7 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
         Box::pin(wait_for_trees(attempt, before)).await;
     }
     if failed.is_none() && !indexes.is_empty() {
-        Box::pin(attempt.adapter.clusters.settle_indexes(&indexes)).await;
+        Box::pin(attempt.adapter.clusters().settle_indexes(&indexes)).await;
     }
     if failed.is_none() && !slots.is_empty() {
         Box::pin(drop_slots(attempt.adapter, attempt.messages, slots)).await;
@@ -198,7 +198,7 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
 
 /// Builds the trees that the DDL requires. The DDL is committed, so a cancel only ends the wait.
 async fn wait_for_trees(attempt: &mut Attempt<'_>, lacked_before: BTreeMap<ShardId, Vec<TreeKey>>) {
-    let env = Arc::clone(&attempt.adapter.env);
+    let env = Arc::clone(attempt.adapter.env());
     let mut lacking = lacking_trees(&env.storage().view());
     lacking.retain(|shard, wanted| lacked_before.get(shard) != Some(wanted));
     for shard in lacking.into_keys() {
@@ -284,7 +284,7 @@ async fn propose(
         Box::pin(stage::unstage(attempt)).await;
         return Err(error.into());
     }
-    let outcome = attempt.adapter.committer.commit(txn).await;
+    let outcome = attempt.adapter.committer().commit(txn).await;
     Ok((outcome.map_err(Failure::Final)?, committing))
 }
 

@@ -66,7 +66,7 @@ impl ConflictKind {
 
 /// For a commit that was rejected because of this table.
 pub fn at_commit(attempt: &Attempt<'_>, shard: ShardId) -> SqlError {
-    let latest = attempt.adapter.env.storage().view();
+    let latest = attempt.adapter.env().storage().view();
     let mut checks = attempt.txn.checks();
     checks.retain(|check| ConflictKind::of(check).is_some_and(|(of, _)| of == shard));
     // This node may not have applied the other transaction yet.
@@ -92,7 +92,7 @@ pub fn at_statement(attempt: &Attempt<'_>, shard: ShardId, why: RefreshError) ->
 }
 
 fn error(attempt: &Attempt<'_>, shard: ShardId, kind: ConflictKind) -> SqlError {
-    let (env, (label, what)) = (&attempt.adapter.env, kind.words());
+    let (env, (label, what)) = (attempt.adapter.env(), kind.words());
     let state = env.storage().view();
     locks::metrics(env).count_conflict(&state, shard, label);
     let table = table_name(&state, shard);

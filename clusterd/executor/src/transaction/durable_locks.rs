@@ -36,7 +36,7 @@ pub(crate) enum LockReply {
 /// The name of this session in ENV's state.
 pub(crate) fn identity(attempt: &Attempt<'_>) -> catalog::session::Session {
     catalog::session::Session {
-        gateway: attempt.adapter.gateway,
+        gateway: attempt.adapter.gateway(),
         number: attempt.key().number,
     }
 }
@@ -77,7 +77,7 @@ async fn change_locks(
     };
     // The log decides the outcome, so the statement cannot be cancelled meanwhile.
     let committing = attempt.cancel.commit();
-    let outcome = attempt.adapter.committer.commit(txn).await;
+    let outcome = attempt.adapter.committer().commit(txn).await;
     drop(committing);
     match outcome.map_err(not_a_commit)? {
         Outcome::NotLocked(NotLocked::Lost) | Outcome::TokenExpired => Err(lost_locks()),
@@ -115,7 +115,7 @@ pub(crate) async fn request_locks(
             return Ok(LockReply::Refused(why));
         }
         other => {
-            let state = attempt.adapter.env.storage().view();
+            let state = attempt.adapter.env().storage().view();
             return Err(rejection::rejection(
                 attempt.context,
                 attempt.txn,
@@ -124,9 +124,9 @@ pub(crate) async fn request_locks(
             ));
         }
     };
-    attempt.adapter.env.wait_for_time(ts).await?;
+    attempt.adapter.env().wait_for_time(ts).await?;
     let waits = {
-        let view = attempt.adapter.env.storage().view();
+        let view = attempt.adapter.env().storage().view();
         view.locks().is_waiting(&identity(attempt))
     };
     if waits {
@@ -139,7 +139,7 @@ pub(crate) async fn request_locks(
 
 /// Learns from ENV's state which locks the session has.
 fn refresh_own_locks(attempt: &mut Attempt<'_>) -> Result<()> {
-    let view = attempt.adapter.env.storage().view();
+    let view = attempt.adapter.env().storage().view();
     let (locks, me) = (view.locks(), identity(attempt));
     let are_kept = attempt
         .durable_locks_mut()
@@ -151,11 +151,11 @@ fn refresh_own_locks(attempt: &mut Attempt<'_>) -> Result<()> {
 /// granted a lock before it had applied the entry of its holder.
 pub async fn wait_in_log(attempt: &mut Attempt<'_>) -> Result<()> {
     let (inbox, me) = (attempt.open_inbox(), identity(attempt));
-    let clock = Arc::clone(&attempt.adapter.host.clock);
+    let clock = Arc::clone(&attempt.adapter.host().clock);
     let mut late = std::pin::pin!(lock_timeout(attempt.adapter, attempt.context));
     loop {
         let waits = {
-            let view = attempt.adapter.env.storage().view();
+            let view = attempt.adapter.env().storage().view();
             view.locks().is_waiting(&me)
         };
         if !waits {
@@ -167,7 +167,7 @@ pub async fn wait_in_log(attempt: &mut Attempt<'_>) -> Result<()> {
             () = inbox.news() => {}
             error = &mut late => return Err(error),
             () = clock.sleep(CONTACT_EVERY) => {
-                if let Some(error) = attempt.adapter.env.cut_off().await {
+                if let Some(error) = attempt.adapter.env().cut_off().await {
                     return Err(error);
                 }
             }

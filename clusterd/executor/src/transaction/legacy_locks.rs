@@ -136,7 +136,7 @@ pub(crate) async fn lock_changed_rows(
     updates: &[(Row, Diff)],
 ) -> Result<(), Failure> {
     let rows = {
-        let view = attempt.adapter.env.storage().view();
+        let view = attempt.adapter.env().storage().view();
         let locked = view.locks_in_the_way(attempt.context.session(), table, false, updates);
         Vec::from_iter(locked.into_keys())
     };

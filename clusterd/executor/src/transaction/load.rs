@@ -39,7 +39,7 @@ pub fn threshold(attempt: &Attempt<'_>, point: &ReadPoint, shard: ShardId) -> Op
         .catalog()
         .level
         .has(Feature::Parts)
-        .then(|| attempt.adapter.env.files().config().load_bytes(has_parts))
+        .then(|| attempt.adapter.env().files().config().load_bytes(has_parts))
 }
 
 /// Whether a write of this size, for which no query has reserved memory, has to be a load.
@@ -60,7 +60,7 @@ pub fn begin(
     truncate: bool,
 ) -> Result<LoadWriter> {
     attempt.activity().reset_load();
-    let (leases, number) = (&attempt.adapter.leases, attempt.key().number);
+    let (leases, number) = (attempt.adapter.leases(), attempt.key().number);
     let (context, txn) = (&*attempt.context, &mut *attempt.txn);
     show_own_ops(context, txn, point)?;
     show_writes(context, txn, point)?;
@@ -135,7 +135,7 @@ pub fn spill_writes(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<()> 
     let txn = &*attempt.txn;
     let bytes_max = attempt
         .adapter
-        .env
+        .env()
         .files()
         .config()
         .tail_bytes

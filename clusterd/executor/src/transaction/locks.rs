@@ -30,7 +30,7 @@ const GATE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The feature level in use, which decides the locks that all nodes understand.
 pub(crate) fn level(adapter: &Adapter) -> Level {
-    adapter.env.storage().view().catalog().level
+    adapter.env().storage().view().catalog().level
 }
 
 /// Whether DDL takes table locks, and all waits are in the lock manager.
@@ -74,7 +74,7 @@ pub(crate) async fn lock_or_retry(
     }
     let (me, pid) = (*attempt.context.session(), attempt.key().pid);
     if manager::acquire_delegated(
-        &attempt.adapter.env,
+        attempt.adapter.env(),
         me,
         pid,
         attempt.token_seq(),
@@ -105,7 +105,7 @@ pub async fn lock_relations(
         .collect();
     let is_new = lock_or_retry(attempt, locks.into()).await?;
     if attempt.held_locks().are_newer() {
-        check_definitions(point, &attempt.adapter.env.storage().view(), tables)?;
+        check_definitions(point, &attempt.adapter.env().storage().view(), tables)?;
     }
     Ok(is_new)
 }
@@ -173,7 +173,7 @@ pub async fn lock_within(
     wanted: WantedLocks,
     limit: Duration,
 ) -> Result<bool> {
-    let clock = Arc::clone(&attempt.adapter.host.clock);
+    let clock = Arc::clone(&attempt.adapter.host().clock);
     tokio::select! {
         biased;
         locked = lock_and_wait(attempt, wanted) => return locked.map(|()| true),
@@ -195,7 +195,7 @@ pub async fn close_gates(
         object: LockObject::CommitGate { shard },
         mode: LockMode::Exclusive,
     };
-    let within = attempt.adapter.env.with_round_trips(GATE_WAIT_MAX);
+    let within = attempt.adapter.env().with_round_trips(GATE_WAIT_MAX);
     lock_within(
         attempt,
         Vec::from_iter(tables.into_iter().map(gate)).into(),
@@ -260,7 +260,7 @@ fn note_granted(attempt: &mut Attempt<'_>, locks: &[Lock]) {
 }
 
 fn deadlock(adapter: &Adapter, object: LockObject) -> SqlError {
-    let (state, mut error) = (adapter.env.storage().view(), refused(NotLocked::Deadlock));
+    let (state, mut error) = (adapter.env().storage().view(), refused(NotLocked::Deadlock));
     let what = if object.is_relation() {
         "table"
     } else {
@@ -292,12 +292,12 @@ async fn request(
                 wanted: wanted.clone(),
             };
             if let Some(answer) =
-                manager::acquire(&attempt.adapter.env, *attempt.context.session(), request).await
+                manager::acquire(attempt.adapter.env(), *attempt.context.session(), request).await
             {
                 return Some(answer);
             }
             // This waits for the next leader.
-            attempt.adapter.read_points.join().await.ok()?;
+            attempt.adapter.read_points().join().await.ok()?;
         }
         None
     };
@@ -317,8 +317,8 @@ pub fn lock_timeout(
     let limit = context.settings.lock_timeout();
     let deadline = limit.map(|limit| {
         (
-            Arc::clone(&adapter.host.clock),
-            adapter.host.clock.now() + limit,
+            Arc::clone(&adapter.host().clock),
+            adapter.host().clock.now() + limit,
         )
     });
     async move {
@@ -349,7 +349,7 @@ pub fn release_unused(attempt: &mut Attempt<'_>) {
                 .collect(),
         )
     };
-    manager::release(&attempt.adapter.env, *attempt.context.session(), command);
+    manager::release(attempt.adapter.env(), *attempt.context.session(), command);
 }
 
 /// Releases locks at once. Unlike [`release_unused`], this keeps those that the attempt may still
@@ -358,7 +358,7 @@ pub(crate) fn release(attempt: &mut Attempt<'_>, locks: &[Lock]) {
     let held = attempt.held_locks_mut().remove(locks.iter().copied());
     if !held.is_empty() {
         manager::release(
-            &attempt.adapter.env,
+            attempt.adapter.env(),
             *attempt.context.session(),
             LockCommand::ReleaseModes(held),
         );

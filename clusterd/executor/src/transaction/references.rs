@@ -66,7 +66,11 @@ pub(super) fn note_chunk(
             if link.exists(&state, &key, ts)? {
                 depend_on(attempt, &link, &key, point, point.ts);
             } else if may_come
-                || link.exists(&attempt.adapter.env.storage().view(), &key, Timestamp::MAX)?
+                || link.exists(
+                    &attempt.adapter.env().storage().view(),
+                    &key,
+                    Timestamp::MAX,
+                )?
             {
                 left.referenced.entry(name).or_default().add(key);
             } else {
@@ -301,7 +305,7 @@ fn check_key(
     }
     // Another transaction may have inserted the key after this one began. PostgreSQL accepts
     // that, too.
-    let latest = attempt.adapter.env.storage().view();
+    let latest = attempt.adapter.env().storage().view();
     let is_known = link.is_known(point.state.catalog());
     if is_known
         && !attempt.txn.references().has_removed(link, key)

@@ -43,7 +43,7 @@ pub(crate) fn refresh(attempt: &mut Attempt<'_>, latest: ReadPoint) -> Result<()
 /// Called before each statement.
 pub async fn refresh_if_read_committed(attempt: &mut Attempt<'_>) -> Result<()> {
     if attempt.txn.status().is_read_committed() {
-        let point = attempt.adapter.read_points.join().await?;
+        let point = attempt.adapter.read_points().join().await?;
         // After concurrent DDL or a failover the block may have to stay. Its commit decides.
         if let Err(RefreshError::Storage(error)) = move_to(attempt, point) {
             return Err(error);

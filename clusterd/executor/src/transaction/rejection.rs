@@ -147,7 +147,7 @@ pub fn with_domain(adapter: &Adapter, txn: &Transaction, error: SqlError) -> Sql
     {
         return error;
     }
-    let state = adapter.env.storage().view();
+    let state = adapter.env().storage().view();
     let own = txn.snapshot().scratch().map(|scratch| scratch.catalog());
     let catalog = own.unwrap_or(state.catalog());
     let Some((domain, rule)) = broken_rule(catalog, &error.message) else {

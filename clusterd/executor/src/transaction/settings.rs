@@ -43,7 +43,7 @@ pub fn follow_identity(
     if !name.eq_ignore_ascii_case("role") {
         context.settings.set("role", "none", local)?;
     }
-    let state = adapter.env.storage().view();
+    let state = adapter.env().storage().view();
     let role = state.catalog().role_by_name(context.role());
     let is_superuser = role.is_some_and(|role| role.superuser);
     context.note_role(state.catalog());

@@ -24,7 +24,7 @@ pub(crate) fn slots_of_dropped(adapter: &Adapter, ops: &[CatalogOp]) -> Vec<Slot
         let CatalogOp::DropItems(ids) = op else {
             continue;
         };
-        let state = adapter.env.storage().view();
+        let state = adapter.env().storage().view();
         let items = ids.iter().filter_map(|id| state.catalog().item(*id));
         for item in items {
             if let Some(slot) = slot(&state, item) {
@@ -37,7 +37,7 @@ pub(crate) fn slots_of_dropped(adapter: &Adapter, ops: &[CatalogOp]) -> Vec<Slot
 
 /// Drops slots upstream. The sources are gone already, so a failure is only a warning.
 pub(crate) async fn drop_slots(adapter: &Adapter, messages: &mut Messages, slots: Vec<Slot>) {
-    let clock = &adapter.host.clock;
+    let clock = &adapter.host().clock;
     let drop_one = async |(slot, upstream): Slot| {
         let why = match upstream {
             Err(error) => error.message.clone(),

@@ -26,7 +26,7 @@ pub async fn statement_read_point(attempt: &mut Attempt<'_>) -> Result<ReadPoint
     }
     // The other statements of a round may not accept a stale read.
     let mut point = if attempt.txn.current().is_in_round() {
-        attempt.adapter.read_points.join().await?
+        attempt.adapter.read_points().join().await?
     } else {
         new_point(attempt.adapter, attempt.context, attempt.messages).await?
     };
@@ -51,9 +51,9 @@ pub async fn new_point(
     messages: &mut Messages,
 ) -> Result<ReadPoint> {
     match context.settings.stale_reads() {
-        StaleReads::Never => adapter.read_points.join().await,
+        StaleReads::Never => adapter.read_points().join().await,
         StaleReads::WithoutMajority => {
-            let point = Box::pin(adapter.read_points.join_unless_cut_off()).await?;
+            let point = Box::pin(adapter.read_points().join_unless_cut_off()).await?;
             Ok(point.unwrap_or_else(|| {
                 messages.notice_once(stale_read_warning());
                 latest_state(adapter)
@@ -79,14 +79,15 @@ fn stale_read_warning() -> Notice {
 /// Used when this node lags so far behind that the CLUSTERs have compacted its latest state.
 /// Catches up with ENV's leader if that can be reached.
 async fn recent_state(adapter: &Adapter) -> ReadPoint {
-    let joined = adapter.read_points.join().await;
+    let joined = adapter.read_points().join().await;
     joined.unwrap_or_else(|_| latest_state(adapter))
 }
 
 /// Waits for this node to apply the session's last commit, so that the session sees its own
 /// writes. A node that is cut off may never apply it.
 async fn own_commits(attempt: &Attempt<'_>) -> Result<()> {
-    let Adapter { env, host, .. } = &**attempt.adapter;
+    let env = attempt.adapter.env();
+    let host = attempt.adapter.host();
     tokio::select! {
         biased;
         heard = env.wait_for_time(attempt.last_commit()) => heard,
@@ -143,7 +144,10 @@ pub fn local_read_point(attempt: &mut Attempt<'_>) -> ReadPoint {
 
 pub fn fix_read_point(attempt: &mut Attempt<'_>, point: ReadPoint) {
     if attempt.txn.status().is_block() {
-        attempt.adapter.leases.open(attempt.key().number, point.ts);
+        attempt
+            .adapter
+            .leases()
+            .open(attempt.key().number, point.ts);
         attempt
             .txn
             .status_mut()

@@ -26,7 +26,7 @@ pub(crate) async fn stage(attempt: &mut Attempt<'_>, txn: &mut Txn) -> Result<()
     'chunks: loop {
         let mut chunks = into_chunks(std::mem::take(&mut txn.writes));
         txn.writes = chunks.pop_back().unwrap_or_default();
-        let mut sender = ChunkSender::new(&attempt.adapter.env, txn.token, txn.staged, chunks);
+        let mut sender = ChunkSender::new(attempt.adapter.env(), txn.token, txn.staged, chunks);
         if may_use_places {
             sender.send_one_at_a_time();
         }
@@ -73,11 +73,11 @@ pub(super) async fn unstage(attempt: &mut Attempt<'_>) {
         ..empty_txn(attempt.context)
     };
     // If this fails, S drops the chunks at the session's next transaction or when it ends.
-    let _ = attempt.adapter.committer.commit(empty).await;
+    let _ = attempt.adapter.committer().commit(empty).await;
 }
 
 fn knows_places(adapter: &Adapter) -> bool {
-    adapter.env.has_feature(Feature::DeletionsByPosition)
+    adapter.env().has_feature(Feature::DeletionsByPosition)
 }
 
 /// Stages deletions by position and returns the other writes.
@@ -86,11 +86,11 @@ async fn stage_places(
     txn: &mut Txn,
     writes: Vec<Write>,
 ) -> Result<Vec<Write>> {
-    let state = attempt.adapter.env.storage().view();
+    let state = attempt.adapter.env().storage().view();
     let at = state.last_ts();
     // Positions refer to the table at time `at`, which must stay readable until the chunks are
     // applied.
-    let _held = attempt.adapter.leases.subscribe(at);
+    let _held = attempt.adapter.leases().subscribe(at);
     let mut others = vec![];
     let mut by_shard: BTreeMap<ShardId, Vec<(Row, Diff)>> = BTreeMap::new();
     for write in writes {
@@ -132,7 +132,7 @@ async fn stage_places(
 
 async fn send_staged(attempt: &Attempt<'_>, txn: &mut Txn, command: &Command) -> Result<()> {
     txn.staged += 1;
-    let outcomes = attempt.adapter.env.propose(command).await?;
+    let outcomes = attempt.adapter.env().propose(command).await?;
     check_staged(attempt, txn, outcomes.into_iter().next())
 }
 
@@ -150,7 +150,7 @@ fn check_staged(attempt: &Attempt<'_>, txn: &Txn, outcome: Option<Outcome>) -> R
             "Split it: at most {limit_bytes} bytes can be written before COMMIT."
         ))),
         Some(outcome) => {
-            let state = attempt.adapter.env.storage().view();
+            let state = attempt.adapter.env().storage().view();
             Err(rejection::rejection(
                 attempt.context,
                 attempt.txn,

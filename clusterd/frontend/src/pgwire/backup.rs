@@ -21,7 +21,7 @@ impl Connection {
         let response = CopyOutResponse::new(BINARY, 0, vec![]);
         self.writer.message(Backend::CopyOutResponse(response))?;
         let _running = limits::mark_sending(&self.session);
-        let clock = self.session.adapter().host.clock.clone();
+        let clock = self.session.adapter().host().clock.clone();
         loop {
             let section = tokio::select! {
                 biased;

@@ -42,7 +42,7 @@ pub async fn run_cached(session: &mut Session, sql: &str) -> Option<Result<Outpu
     let newest = catalog.version;
     // Planning may wait, and must not hold a state meanwhile.
     drop(point);
-    let prepared = match session.adapter().plans.get(&key).filter(|p| {
+    let prepared = match session.adapter().plans().get(&key).filter(|p| {
         p.catalog_version == newest && prepare::preparer(&session.attempt()).has_same_indexes(p)
     }) {
         Some(prepared) => prepared,
@@ -62,7 +62,7 @@ pub async fn run_cached(session: &mut Session, sql: &str) -> Option<Result<Outpu
             match planned {
                 Ok(prepared) => {
                     let prepared = prepared?;
-                    session.adapter().plans.put(key, Arc::clone(&prepared));
+                    session.adapter().plans().put(key, Arc::clone(&prepared));
                     prepared
                 }
                 Err(error) => {

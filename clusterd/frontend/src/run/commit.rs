@@ -145,10 +145,10 @@ impl Retryable for &mut RevalidatingCommit {
             return Err(Failure::Locking(LockRetry::Changed(shard)));
         }
         if session.txn().depends_on_catalog() {
-            if self.turns == 0 && session.adapter().fair.is_queued(ContentionKey::CATALOG) {
+            if self.turns == 0 && session.adapter().fair().is_queued(ContentionKey::CATALOG) {
                 return Err(Failure::Queued(ContentionKey::CATALOG));
             }
-            let version = session.adapter().env.storage().view().catalog().version;
+            let version = session.adapter().env().storage().view().catalog().version;
             if self.turns > 0 || version != session.txn().catalog_version() {
                 plan_again(&mut session.attempt()).await?;
             }
@@ -191,7 +191,7 @@ impl Retryable for &mut RevalidatingCommit {
 fn outdated_table(attempt: &Attempt<'_>) -> Option<ShardId> {
     let (point, latest) = (
         attempt.txn.snapshot().read_point()?,
-        attempt.adapter.env.storage().view(),
+        attempt.adapter.env().storage().view(),
     );
     let outdated = attempt.txn.reads().outdated_queries(point, &latest);
     outdated.first()?.exec.shards.first().copied()

@@ -168,7 +168,7 @@ fn warn_unknown_cluster(attempt: &mut Attempt<'_>) {
     let name = attempt.context.settings.known("cluster").to_owned();
     if attempt
         .adapter
-        .env
+        .env()
         .storage()
         .view()
         .catalog()

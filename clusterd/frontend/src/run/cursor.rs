@@ -121,7 +121,7 @@ pub(crate) async fn fetch(attempt: &mut Attempt<'_>, fetch: &FetchPlan) -> Resul
     if cursor.broken {
         return Err(cannot_be_run(&fetch.name));
     }
-    let latest = adapter.env.storage().view();
+    let latest = adapter.env().storage().view();
     cursor.admission.check(latest.catalog())?;
     // A subscription may wait for long, and a state keeps its parts on disk.
     drop(latest);

@@ -100,7 +100,7 @@ enum Flow {
 pub(crate) fn run_do<'s>(session: &'s mut Session, block: &'s PlpgsqlBlock) -> Running<'s, Output> {
     Box::pin(async move {
         let limit = session.context().settings.statement_timeout();
-        let deadline = limit.map(|limit| session.adapter().host.clock.now() + limit);
+        let deadline = limit.map(|limit| session.adapter().host().clock.now() + limit);
         if session.txn().status().block() == Transaction::Auto {
             retry::run_alone(session, block, deadline).await?;
         } else {

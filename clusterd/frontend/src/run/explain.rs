@@ -191,7 +191,7 @@ fn explain_plan(attempt: &Attempt<'_>, explain: &ExplainPlan, point: &ReadPoint)
     }
     let catalog = Arc::clone(point.state.catalog());
     let definitions = ViewDefinitions::for_role(attempt.context.role(), false);
-    let built = attempt.adapter.clusters.built_indexes();
+    let built = attempt.adapter.clusters().built_indexes();
     let mut oracle = CatalogOracle::new(&catalog, &definitions);
     let check = plan_check(attempt.cancel);
     oracle.check = &check;
@@ -232,7 +232,7 @@ async fn explain_timestamp(
     let Compiled::Select(select) = &compiled else {
         return Err(not_explained(&explain.target));
     };
-    let env = &attempt.adapter.env;
+    let env = attempt.adapter.env();
     let mut text = String::new();
     let (ts, mode) = match &select.as_of {
         Some(as_of) => (
@@ -246,7 +246,8 @@ async fn explain_timestamp(
     let _ = writeln!(
         text,
         "                      gateway: node {}, incarnation {}",
-        attempt.adapter.gateway.node.0, attempt.adapter.gateway.incarnation
+        attempt.adapter.gateway().node.0,
+        attempt.adapter.gateway().incarnation
     );
     let _ = writeln!(
         text,
@@ -269,7 +270,7 @@ async fn explain_timestamp(
             .map(|(_, cluster)| *cluster),
     };
     let info = match cluster {
-        Some(cluster) => attempt.adapter.clusters.info(cluster).await,
+        Some(cluster) => attempt.adapter.clusters().info(cluster).await,
         None => None,
     };
     explain_inputs(&select.exec, point, info.as_ref(), &mut text);

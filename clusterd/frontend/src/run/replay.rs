@@ -234,7 +234,7 @@ fn answer_of(
 /// # Errors
 /// 40001 if one of them would have had another answer.
 pub(super) async fn plan_again(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
-    let point = attempt.adapter.read_points.join().await?;
+    let point = attempt.adapter.read_points().join().await?;
     if point.state.catalog().version == attempt.txn.catalog_version() {
         return Ok(());
     }
@@ -247,7 +247,13 @@ pub(super) fn notice_changed_rights(attempt: &mut Attempt<'_>) {
     if attempt.txn.status().is_block()
         && attempt.txn.catalog_changes().history().is_complete()
         && let Some(rights) = rights_check(attempt.context, attempt.txn)
-        && attempt.adapter.env.storage().view().check(&rights).is_err()
+        && attempt
+            .adapter
+            .env()
+            .storage()
+            .view()
+            .check(&rights)
+            .is_err()
     {
         attempt.txn.read(Read::Catalog);
     }

@@ -77,7 +77,7 @@ async fn prepare(attempt: &mut Attempt<'_>, retry: Retry) -> Result<Option<Queue
     }
     // A wait for a lock is no conflict.
     if !matches!(retry, Retry::Locking(_)) {
-        attempt.adapter.metrics.retries.inc();
+        attempt.adapter.metrics().retries.inc();
     }
     match retry {
         Retry::Stale => {}
@@ -99,7 +99,7 @@ async fn wait_and_advance(attempt: &mut Attempt<'_>, why: LockRetry) -> Result<(
         LockRetry::Missed => {
             attempt.running_mut().count_miss();
             // This node may not know yet who has locked the rows.
-            attempt.adapter.read_points.join().await?;
+            attempt.adapter.read_points().join().await?;
         }
         LockRetry::Changed(shard) => changed = Some(shard),
         LockRetry::Outdated => {}

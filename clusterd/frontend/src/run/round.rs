@@ -45,7 +45,7 @@ async fn take_part(
     params: &Params,
     place: QueueWaitOutcome,
 ) -> Result<Output, Failure> {
-    let clock = Arc::clone(&session.adapter().host.clock);
+    let clock = Arc::clone(&session.adapter().host().clock);
     let mut round = match place {
         QueueWaitOutcome::First(turn) => Box::new(Round::begin(turn)),
         QueueWaitOutcome::Next(round) => round,

@@ -154,7 +154,7 @@ impl SinkFeed {
 
 impl SinkInput for SinkFeed {
     fn takeover_obstacle(&self) -> Option<Failure> {
-        let state = self.adapter.env.storage().view();
+        let state = self.adapter.env().storage().view();
         let stale = restored::stale_source(&state, &self.sink)?;
         let gap = self.first_complete(&state, state.last_ts()).err();
         Some(gap.map_or(stale, |gap| self.stall_at(&gap, state.catalog())))
@@ -173,7 +173,7 @@ impl SinkInput for SinkFeed {
             let _ = sender.send(Err(failure(error))).await;
         };
         // On the threads of sessions, for the reason given at `Tables::at_env`.
-        let task = self.adapter.host.spawn.spawn("sink-feed", Box::pin(send));
+        let task = self.adapter.host().spawn.spawn("sink-feed", Box::pin(send));
         Box::pin(async { Ok(Box::new(Subscribed { batches, task }) as Box<dyn Changes>) })
     }
 }

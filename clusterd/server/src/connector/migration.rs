@@ -50,7 +50,7 @@ impl Migrator {
         reported: &[TableId],
         why: &Failure,
     ) -> Result<Vec<(TableId, Failure)>, TargetError> {
-        let level = self.adapter.env.storage().view().catalog().level;
+        let level = self.adapter.env().storage().view().catalog().level;
         if !matches!(why.kind, FailureKind::Migration(_)) || !level.has(Feature::UpstreamMigrations)
         {
             return Ok(reported.iter().map(|id| (*id, why.clone())).collect());
@@ -76,7 +76,7 @@ impl Migrator {
 
     /// Looks for changes that the runner does not report.
     pub async fn watch(&self, tables: &Tables, mut status: watch::Receiver<Status>) -> Infallible {
-        let clock = &self.adapter.host.clock;
+        let clock = &self.adapter.host().clock;
         // Another runner would begin a copy again.
         let is_steady = |status: &Status| {
             matches!(status.state, Stage::Streaming | Stage::Idle | Stage::Failed)
@@ -84,7 +84,8 @@ impl Migrator {
         loop {
             let stage = status.wait_for(is_steady).await.map(|status| status.state);
             let began = clock.now();
-            if stage.is_ok_and(|stage| self.has_reason(&self.adapter.env.storage().view(), stage)) {
+            if stage.is_ok_and(|stage| self.has_reason(&self.adapter.env().storage().view(), stage))
+            {
                 match self.look(tables, vec![]).await {
                     Ok(MigrationOutcome::Changed) => {}
                     Ok(MigrationOutcome::Unchanged(refusals)) => {

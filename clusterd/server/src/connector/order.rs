@@ -19,7 +19,7 @@ pub(super) struct Order(protocol::runners::Order);
 
 /// `None` if this node is not to run the connector.
 pub(super) fn order(adapter: &Adapter, item: &Item) -> Option<Order> {
-    let order = adapter.clusters.order(item.connector_cluster()?, item.id);
+    let order = adapter.clusters().order(item.connector_cluster()?, item.id);
     order.map(Order)
 }
 
@@ -43,8 +43,8 @@ pub(super) struct Changes {
 impl Changes {
     pub fn new(adapter: &Adapter) -> Changes {
         Changes {
-            clock: Arc::clone(&adapter.host.clock),
-            orders: adapter.clusters.watch_orders(),
+            clock: Arc::clone(&adapter.host().clock),
+            orders: adapter.clusters().watch_orders(),
         }
     }
 

@@ -183,8 +183,8 @@ impl Tables {
             known: Mutex::default(),
             loads: parking_lot::Mutex::default(),
             pending: Arc::new(Mutex::new(PendingWrites::new(
-                adapter.env.files(),
-                adapter.clusters.memory_limit_bytes(),
+                adapter.env().files(),
+                adapter.clusters().memory_limit_bytes(),
             ))),
         }
     }
@@ -263,7 +263,7 @@ impl Tables {
     fn row(&self, position: Option<String>) -> SourceProgress {
         let status = self.status.borrow();
         let (rows_per_second, bytes_per_second) = *self.rates.lock();
-        let behind_since = status.behind_since(self.adapter.host.clock.wall_us());
+        let behind_since = status.behind_since(self.adapter.host().clock.wall_us());
         let behind_since = behind_since.and_then(|us| i64::try_from(us).ok());
         let waits = (status.state == Stage::CreatingSlot).then(|| SLOT_HINT.to_owned());
         let warning = status.standby.role().warning().map(str::to_owned);
@@ -287,7 +287,7 @@ impl Tables {
         Token {
             session,
             seq: known.seq,
-            base: self.adapter.env.storage().view().applied(),
+            base: self.adapter.env().storage().view().applied(),
         }
     }
 
@@ -305,7 +305,7 @@ impl Tables {
         let task = async move { drop(reply.send(request.await)) };
         drop(
             self.adapter
-                .host
+                .host()
                 .spawn
                 .spawn("source-request", Box::pin(task)),
         );
@@ -314,13 +314,13 @@ impl Tables {
 
     /// The state with every commit that was acknowledged before this call.
     async fn latest(&self) -> Result<Arc<State>, TargetError> {
-        let point = self.at_env(|adapter| async move { adapter.read_points.join().await });
+        let point = self.at_env(|adapter| async move { adapter.read_points().join().await });
         Ok(point.await.map_err(failure)?.state)
     }
 
     async fn send_txn(&self, txn: Txn) -> Result<Timestamp, TargetError> {
         match self
-            .at_env(|adapter| async move { adapter.committer.commit(txn).await })
+            .at_env(|adapter| async move { adapter.committer().commit(txn).await })
             .await
         {
             Ok(outcome) => committed(outcome),
@@ -344,7 +344,7 @@ impl Tables {
 
     /// The state with the runner's last commit, which this node may not have applied yet.
     async fn own_state(&self) -> Result<Arc<State>, TargetError> {
-        let (since, env) = (self.known.lock().await.since, &self.adapter.env);
+        let (since, env) = (self.known.lock().await.since, self.adapter.env());
         env.wait_for_time(since).await.map_err(failure)?;
         Ok(env.storage().view())
     }
@@ -358,14 +358,14 @@ impl Tables {
         let mut pending = Arc::clone(&self.pending).lock_owned().await;
         let state = self.own_state().await?;
         let work = move || work(&mut pending, &state);
-        node::env::transfer::blocking(&self.adapter.env, work)
+        node::env::transfer::blocking(self.adapter.env(), work)
             .await
             .map_err(failure)
     }
 
     /// The writes for the log: the changes that neither stay pending nor go into loads.
     async fn writes(&self, changes: Vec<TableChanges>) -> Result<Vec<Write>, TargetError> {
-        let (state, mut writes) = (self.adapter.env.storage().view(), vec![]);
+        let (state, mut writes) = (self.adapter.env().storage().view(), vec![]);
         for changes in changes {
             let write = write_of(&state, changes)?;
             if self.pending.lock().await.wants(&state, &write) {
@@ -386,7 +386,7 @@ impl Tables {
         if self.pending.lock().await.is_empty() {
             return Ok(());
         }
-        let env = &self.adapter.env;
+        let env = self.adapter.env();
         for (write, load) in self.with_pending(PendingWrites::finish).await? {
             let write = self.divert(&env.storage().view(), write)?;
             self.loads.lock().add(write.shard, load);
@@ -395,7 +395,7 @@ impl Tables {
         if self.loads.lock().is_empty() {
             return Ok(());
         }
-        let clock = &*self.adapter.host.clock;
+        let clock = &*self.adapter.host().clock;
         let began = clock.now();
         while env.memory_low().load(Ordering::Relaxed) && clock.now().since(began) < MEMORY_WAIT_MAX
         {
@@ -405,7 +405,7 @@ impl Tables {
     }
 
     fn divert(&self, state: &State, mut write: Write) -> Result<Write, TargetError> {
-        let config = self.adapter.env.files().config();
+        let config = self.adapter.env().files().config();
         self.loads
             .lock()
             .divert(state, config, &mut write)
@@ -504,7 +504,7 @@ impl Tables {
 
     /// The rows of the source's tables, for the next commit.
     fn table_rows(&self, known: &RunnerState) -> TableRows<'_> {
-        let level = self.adapter.env.storage().view().catalog().level;
+        let level = self.adapter.env().storage().view().catalog().level;
         TableRows::new(&known.progress, &self.copies, known.since, level)
     }
 
@@ -515,7 +515,7 @@ impl Tables {
         let command = Command::EndSessions { sessions };
         // If this fails, the sessions end when their node restarts.
         let _ = self
-            .at_env(|adapter| async move { adapter.env.propose(&command).await })
+            .at_env(|adapter| async move { adapter.env().propose(&command).await })
             .await;
     }
 }
@@ -537,7 +537,7 @@ async fn propose_chunks(
     first: u32,
     chunks: VecDeque<Vec<Write>>,
 ) -> Result<(), NotStaged> {
-    let mut sender = ChunkSender::new(&adapter.env, token, first, chunks);
+    let mut sender = ChunkSender::new(adapter.env(), token, first, chunks);
     while let Some(outcome) = sender.stage_next().await {
         match outcome.map_err(NotStaged::Error)? {
             // A later chunk may delete the other row: the commit decides.
@@ -593,7 +593,7 @@ impl Target for Tables {
                 }
                 // Ending its sessions makes the earlier runner's commits fail. If one came in
                 // between, the claim fails once.
-                if earlier.session.gateway.node != self.adapter.gateway.node {
+                if earlier.session.gateway.node != self.adapter.gateway().node {
                     self.end_sessions(earlier).await;
                 }
             }
@@ -648,7 +648,7 @@ impl Target for Tables {
     fn stage_piece(&self, changes: Vec<TableChanges>) -> BoxFuture<'_, Result<(), TargetError>> {
         Box::pin(async move {
             for changes in changes {
-                let write = write_of(&self.adapter.env.storage().view(), changes)?;
+                let write = write_of(&self.adapter.env().storage().view(), changes)?;
                 self.with_pending(|pending, state| pending.add(state, write))
                     .await?;
             }
@@ -689,7 +689,7 @@ impl Target for Tables {
         Box::pin(async move {
             let mut writes = self.writes(changes).await?;
             self.finish_pending(&mut writes).await?;
-            let (loads, env) = (std::mem::take(&mut *self.loads.lock()), &self.adapter.env);
+            let (loads, env) = (std::mem::take(&mut *self.loads.lock()), self.adapter.env());
             let (mut chunks, files) = (into_chunks(writes), Arc::clone(env.files()));
             let loads = if loads.is_empty() {
                 vec![]

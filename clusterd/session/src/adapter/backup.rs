@@ -47,15 +47,15 @@ pub struct Backup {
 
 pub fn backup(attempt: &Attempt<'_>, point: &ReadPoint) -> Result<Backup> {
     let adapter = attempt.adapter;
-    let backups = Arc::clone(&adapter.backups.0);
+    let backups = Arc::clone(&adapter.backups().0);
     let permit = backups.try_acquire_owned().map_err(|_| {
         let message = format!("this node writes {BACKUPS_MAX} backups already");
         SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, message)
             .with_hint("Try again later, or use another node.")
     })?;
     let job = Job {
-        env: Arc::clone(&adapter.env),
-        host: adapter.host.clone(),
+        env: Arc::clone(adapter.env()),
+        host: adapter.host().clone(),
         omitted: attempt
             .context
             .settings
@@ -75,7 +75,10 @@ pub fn backup(attempt: &Attempt<'_>, point: &ReadPoint) -> Result<Backup> {
         let written = job.write(state, emit);
         let _ = sender.blocking_send(written.map(|()| None));
     };
-    adapter.host.spawn.spawn_blocking("backup", Box::new(work));
+    adapter
+        .host()
+        .spawn
+        .spawn_blocking("backup", Box::new(work));
     Ok(Backup { sections })
 }
 

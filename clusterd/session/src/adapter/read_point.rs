@@ -201,5 +201,5 @@ impl ReadPoints {
 struct StaleReadPoint(Mutex<Option<(u64, ReadPoint)>>);
 
 pub fn latest_state(adapter: &Adapter) -> ReadPoint {
-    ReadPoint::latest(&adapter.env, false)
+    ReadPoint::latest(adapter.env(), false)
 }

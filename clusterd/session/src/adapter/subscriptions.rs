@@ -201,14 +201,14 @@ pub struct IdleTurns(Arc<()>);
 impl IdleTurns {
     /// Waits for the connection's next turn. The pause varies, so that connections spread out.
     pub async fn next(&self, adapter: &Adapter) {
-        let host = &adapter.host;
+        let host = adapter.host();
         let mean_us = Arc::strong_count(&self.0) as u64 * 1_000_000 / IDLE_TURNS_PER_SECOND;
         if Duration::from_micros(mean_us) >= IDLE_PAUSE_MIN {
             let pause = Duration::from_micros(mean_us / 2 + host.rng.below(mean_us));
             host::within(
                 &*host.clock,
                 pause,
-                adapter.subscriptions.urgent_change.notified(),
+                adapter.subscriptions().urgent_change.notified(),
             )
             .await;
         }

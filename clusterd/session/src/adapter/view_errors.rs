@@ -44,7 +44,11 @@ pub async fn probe(
         catalog_version: catalog.version,
         relaxed: false,
     };
-    adapter.clusters.peek(plan.cluster, request).await.map(drop)
+    adapter
+        .clusters()
+        .peek(plan.cluster, request)
+        .await
+        .map(drop)
 }
 
 /// The items that answer with the error of a row.
@@ -67,7 +71,7 @@ pub async fn held_errors<'c>(
             tokio::select! {
                 biased;
                 read = read => Some((&**item, read.err().filter(is_of_a_row)?)),
-                () = adapter.host.clock.sleep(ANSWER_WITHIN) => None,
+                () = adapter.host().clock.sleep(ANSWER_WITHIN) => None,
             }
         });
     }

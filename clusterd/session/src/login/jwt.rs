@@ -101,12 +101,12 @@ impl Adapter {
                     continue;
                 };
                 let verified = self
-                    .issuers
+                    .issuers()
                     .keys(self, options, token.key_id())
                     .await
                     .and_then(|keys| {
                         let (claims, expires_us) =
-                            token.verify(&keys, self.env.wall_us()).map_err(refused)?;
+                            token.verify(&keys, self.env().wall_us()).map_err(refused)?;
                         let role = claims.get("role").map_or(rule.role, |name| {
                             Some(catalog.role_by_name(name.as_str()?)?.id)
                         });
@@ -133,7 +133,7 @@ impl Adapter {
 impl Session {
     /// Replaces the session's token by a newer one for the same role and rule.
     pub async fn renew_token(&mut self, text: &str) -> Result<()> {
-        let Some(old) = self.adapter.sessions.jwt(self.key()) else {
+        let Some(old) = self.adapter.sessions().jwt(self.key()) else {
             return Err(SqlError::fatal(
                 SqlState::PROTOCOL_VIOLATION,
                 "only a session with a JWT can authenticate again",
@@ -148,15 +148,17 @@ impl Session {
         }
         self.context.settings.set_claims(&new.claims);
         self.context.derive();
-        self.adapter.sessions.renew(self.key(), new);
+        self.adapter.sessions().renew(self.key(), new);
         Ok(())
     }
 
     /// The time until the session's JWT expires, if it has one.
     pub fn token_lifetime(&self) -> Option<Duration> {
-        let proof = self.adapter.sessions.jwt(self.key())?;
+        let proof = self.adapter.sessions().jwt(self.key())?;
         Some(Duration::from_micros(
-            proof.expires_us.saturating_sub(self.adapter.env.wall_us()),
+            proof
+                .expires_us
+                .saturating_sub(self.adapter.env().wall_us()),
         ))
     }
 }

@@ -61,14 +61,14 @@ impl RefusedLogins {
 
 /// Reports refused logins until the node stops.
 pub async fn run_reporter(adapter: Arc<Adapter>) {
-    let mut stopping = adapter.stopping.clone();
+    let mut stopping = adapter.stopping().clone();
     loop {
         tokio::select! {
             biased;
             _ = stopping.wait_for(|stop| *stop) => return,
-            () = adapter.host.clock.sleep(TELL_EVERY) => {}
+            () = adapter.host().clock.sleep(TELL_EVERY) => {}
         }
-        adapter.note_events(adapter.refused.take()).await;
+        adapter.note_events(adapter.refused().take()).await;
     }
 }
 

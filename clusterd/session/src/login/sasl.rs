@@ -41,7 +41,7 @@ impl Adapter {
         let Some((mechanism, first)) = first.as_deref().and_then(initial_response) else {
             return Ok(Err(self.violation(start, "expected SASLInitialResponse")));
         };
-        let keys = self.keys(login, &start.user);
+        let keys = self.scram_keys(login, &start.user);
         let begun = Exchange::begin(keys, mechanism, first, binding, &self.nonce());
         let (exchange, answer) = match begun {
             Ok(begun) => begun,
@@ -51,12 +51,12 @@ impl Adapter {
         let Some(last) = recv_response(stream, MESSAGE_BYTES_MAX).await? else {
             return Ok(Err(self.violation(start, "expected SASLResponse")));
         };
-        if let Err(error) = self.failures.turn(start.source(), &start.user).await {
+        if let Err(error) = self.failures().turn(start.source(), &start.user).await {
             return Ok(Err(error));
         }
         match exchange.finish(&last) {
             Ok(proof) => {
-                self.failures.knows(start.source(), &start.user);
+                self.failures().knows(start.source(), &start.user);
                 login.proof = Proof::Role;
                 send_auth_message(stream, SASL_FINAL, proof.as_bytes()).await?;
                 Ok(Ok(()))

@@ -45,16 +45,16 @@ impl Ticket {
         let mut ticket = Ticket {
             user: start.user.clone(),
             role,
-            expires_us: adapter.env.wall_us() + lifetime.as_micros() as u64,
+            expires_us: adapter.env().wall_us() + lifetime.as_micros() as u64,
             proof: None,
         };
         if needs_password {
             let seal = || {
                 let (state, claim) = (
-                    adapter.env.storage().view(),
+                    adapter.env().storage().view(),
                     ticket.claim(adapter, &login.catalog)?,
                 );
-                adapter.keys.get()?.seal(&state, &claim, &[]).ok()
+                adapter.keys()?.seal(&state, &claim, &[]).ok()
             };
             ticket.proof = Some(seal().ok_or_else(no_key)?);
         }
@@ -76,7 +76,7 @@ impl Ticket {
         if self.is_proven(adapter, &login.catalog) {
             login.proof = Proof::Role;
         }
-        let is_valid = adapter.env.wall_us() < self.expires_us
+        let is_valid = adapter.env().wall_us() < self.expires_us
             && !adapter.needs_password(&mut login, start)?;
         let role = login
             .catalog
@@ -118,15 +118,13 @@ impl Ticket {
     }
 
     fn is_proven(&self, adapter: &Adapter, catalog: &Catalog) -> bool {
-        let (Some(proof), Some(keys), Some(claim)) = (
-            &self.proof,
-            adapter.keys.get(),
-            self.claim(adapter, catalog),
-        ) else {
+        let (Some(proof), Some(keys), Some(claim)) =
+            (&self.proof, adapter.keys(), self.claim(adapter, catalog))
+        else {
             return false;
         };
         // A removed node may have the older keys.
-        proof.key >= adapter.env.storage().view().members().keys().current
+        proof.key >= adapter.env().storage().view().members().keys().current
             && keys.open(&claim, proof).is_ok()
     }
 }

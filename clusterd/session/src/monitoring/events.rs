@@ -35,13 +35,13 @@ pub(super) struct EventDetector {
 
 impl EventDetector {
     pub(super) fn new(adapter: &Adapter) -> EventDetector {
-        let incarnation = adapter.gateway.incarnation;
+        let incarnation = adapter.gateway().incarnation;
         note(
             adapter,
-            adapter.gateway.node,
+            adapter.gateway().node,
             Change::Started { incarnation },
         );
-        let state = adapter.env.storage().view();
+        let state = adapter.env().storage().view();
         EventDetector {
             terms: BTreeMap::new(),
             nodes: state
@@ -60,7 +60,7 @@ impl EventDetector {
     }
 
     fn observe_nodes(&mut self, adapter: &Adapter) {
-        for node in adapter.env.storage().view().members().nodes().values() {
+        for node in adapter.env().storage().view().members().nodes().values() {
             let (incarnation, status) = (node.incarnation, node.status);
             let before = self.nodes.insert(node.id, (incarnation, status));
             let (old_incarnation, old_status) = before.unwrap_or((0, NodeStatus::Active));
@@ -71,12 +71,13 @@ impl EventDetector {
                 note(adapter, node.id, Change::Status(status));
             }
         }
-        for (node, neighbour) in adapter.neighbours.known() {
+        for (node, neighbour) in adapter.neighbours().known() {
             let has_changed = match neighbour.silent_since {
                 // The node has never answered this process, so its silence is not a new event.
                 Some(_) if neighbour.info.is_none() => false,
                 Some(since) => {
-                    adapter.host.clock.now().since(since) >= SILENT_FOR && self.silent.insert(node)
+                    adapter.host().clock.now().since(since) >= SILENT_FOR
+                        && self.silent.insert(node)
                 }
                 None => self.silent.remove(&node),
             };
@@ -91,8 +92,8 @@ impl EventDetector {
     }
 
     fn observe_elections(&mut self, adapter: &Adapter) {
-        let env = (None, adapter.env.group().status().borrow().clone());
-        let clusters = adapter.clusters.groups().into_iter();
+        let env = (None, adapter.env().group().status().borrow().clone());
+        let clusters = adapter.clusters().groups().into_iter();
         let clusters = clusters.map(|of| (Some((of.cluster, of.incarnation)), of.status));
         let before = std::mem::take(&mut self.terms);
         for (group, status) in std::iter::once(env).chain(clusters) {
@@ -109,8 +110,8 @@ impl EventDetector {
 }
 
 fn note(adapter: &Adapter, node: NodeId, change: Change) {
-    let unix_us = adapter.env.wall_us();
-    let mut events = adapter.monitor.events.0.lock();
+    let unix_us = adapter.env().wall_us();
+    let mut events = adapter.monitor().events.0.lock();
     if events.len() >= EVENTS_MAX {
         events.pop_front();
     }

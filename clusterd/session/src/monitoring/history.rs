@@ -68,21 +68,18 @@ pub(super) struct Sampler {
 impl Sampler {
     pub(super) fn new(adapter: &Adapter) -> Sampler {
         Sampler {
-            period: adapter.env.wall_us() / PERIOD_US,
-            at: adapter.host.clock.now(),
+            period: adapter.env().wall_us() / PERIOD_US,
+            at: adapter.host().clock.now(),
             cpu_seconds: host::measure_cpu_seconds(),
         }
     }
 
     pub(super) fn sample_if_due(&mut self, adapter: &Adapter) {
-        let Adapter {
-            env,
-            host,
-            clusters,
-            monitor,
-            config,
-            ..
-        } = adapter;
+        let env = adapter.env();
+        let host = adapter.host();
+        let clusters = adapter.clusters();
+        let monitor = adapter.monitor();
+        let config = adapter.config();
         if env.wall_us() / PERIOD_US == self.period {
             return;
         }

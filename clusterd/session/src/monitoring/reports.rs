@@ -105,7 +105,7 @@ pub async fn signal(
 }
 
 fn nodes(adapter: &Adapter) -> Vec<NodeId> {
-    let (state, own) = (adapter.env.storage().view(), adapter.gateway.node);
+    let (state, own) = (adapter.env().storage().view(), adapter.gateway().node);
     let present = state
         .members()
         .nodes()
@@ -133,12 +133,12 @@ async fn ask_each<T: DeserializeOwned>(
 
 fn ask(adapter: &Adapter, node: NodeId, call: MonitorCall) -> BoxFuture<'_, Option<Bytes>> {
     Box::pin(async move {
-        if node == adapter.gateway.node {
+        if node == adapter.gateway().node {
             return Some(answer(adapter, call));
         }
         let message = Message::new(Lane::Peek, Kind::MONITOR, encode(&call));
         adapter
-            .env
+            .env()
             .request_report(node, message, ANSWER_WITHIN)
             .await
     })
@@ -164,9 +164,8 @@ pub(crate) fn serve(adapter: &Arc<Adapter>, transport: &dyn Transport) {
 }
 
 fn answer(adapter: &Adapter, call: MonitorCall) -> Bytes {
-    let Adapter {
-        monitor, sessions, ..
-    } = adapter;
+    let monitor = adapter.monitor();
+    let sessions = adapter.sessions();
     Bytes::from(match call {
         MonitorCall::Sessions { pid: None } => encode(&session_reports(sessions.known())),
         MonitorCall::Sessions { pid: Some(pid) } => {
@@ -183,8 +182,8 @@ fn answer(adapter: &Adapter, call: MonitorCall) -> Bytes {
         MonitorCall::Events => encode(&monitor.events.report()),
         MonitorCall::Expiry => encode(&*monitor.expiry.lock()),
         MonitorCall::RoundTrips => encode(&round_trips(adapter)),
-        MonitorCall::ViewStorage => encode(&adapter.clusters.view_storage_here()),
-        MonitorCall::Storage => encode(&vec![node::maintenance::status::of_node(&adapter.env)]),
+        MonitorCall::ViewStorage => encode(&adapter.clusters().view_storage_here()),
+        MonitorCall::Storage => encode(&vec![node::maintenance::status::of_node(adapter.env())]),
         MonitorCall::ResetStatements => {
             monitor.statements.reset();
             encode(&())
@@ -223,12 +222,12 @@ fn session_reports(sessions: Vec<SessionInfo>) -> Vec<SessionReport> {
 
 fn round_trips(adapter: &Adapter) -> Vec<RoundTrip> {
     let trips = adapter
-        .neighbours
+        .neighbours()
         .known()
         .into_iter()
         .map(|(peer, neighbour)| {
             let time = adapter
-                .neighbours
+                .neighbours()
                 .round_trip(peer, Lane::Control)
                 .or(neighbour.round_trip);
             let time = time.filter(|_| neighbour.silent_since.is_none());

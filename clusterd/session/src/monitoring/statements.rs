@@ -82,7 +82,7 @@ pub fn finish(session: &mut Session, source: &Source, took: Duration, output: Op
     let Some((role, database)) = owner else {
         return;
     };
-    let monitor = &session.adapter.monitor;
+    let monitor = session.adapter.monitor();
     monitor.history.count_statement(took);
     let Some(output) = output else { return };
     let executed = match &*source.statement {
@@ -124,7 +124,7 @@ pub(crate) fn follow_settings(session: &mut Session) {
     }
     let application = context.settings.known("application_name");
     session.parts.activity.set_application(application);
-    let state = session.adapter.env.storage().view();
+    let state = session.adapter.env().storage().view();
     let role = state.catalog().role_by_name(context.role());
     let owner = role.zip(state.catalog().database_by_name(&context.database));
     let owner = owner.filter(|_| session.statistics.is_counted);

@@ -210,7 +210,7 @@ impl Subscription {
         let gathered = match timeout {
             None => self.gather(max, false).await,
             Some(limit) => {
-                let late = self.adapter.host.clock.sleep(limit);
+                let late = self.adapter.host().clock.sleep(limit);
                 tokio::select! {
                     biased;
                     gathered = self.gather(max, true) => gathered,
@@ -283,7 +283,7 @@ impl Subscription {
             producer
                 .admission
                 .lock()
-                .check(self.adapter.env.storage().view().catalog())?;
+                .check(self.adapter.env().storage().view().catalog())?;
         }
         let Some(mut start) = self.start.take() else {
             self.read_batch();

@@ -23,14 +23,14 @@ pub fn with_values<T>(
     catalog: &Arc<Catalog>,
     f: impl FnOnce(&StatementValues<'_>) -> T,
 ) -> (T, bool) {
-    let built = attempt.adapter.clusters.built_indexes();
+    let built = attempt.adapter.clusters().built_indexes();
     attempt.context.watched_view(catalog, |view, watched| {
         f(&StatementValues {
             view,
             hidden: attempt.txn.catalog_changes().unreadable(),
             built: &built.indexes,
             now: statement_time(attempt),
-            drawn: [(); 2].map(|()| attempt.adapter.host.rng.next_u64()),
+            drawn: [(); 2].map(|()| attempt.adapter.host().rng.next_u64()),
             watched,
             numbers: attempt.numbers(),
             cancel: attempt.cancel,

@@ -186,7 +186,7 @@ impl Subscriptions {
         let point = if Bug::SyncWithoutReadPoint.is_active() {
             latest_state(adapter)
         } else {
-            adapter.read_points.join().await?
+            adapter.read_points().join().await?
         };
         self.syncs.push((id, point.ts));
         Ok(())
@@ -326,7 +326,7 @@ impl Subscriptions {
             }
         }
         (self.progress, self.owes_progress) = (until - 1, false);
-        let leases = &self.session.adapter().leases;
+        let leases = self.session.adapter().leases();
         self.lease
             .get_or_insert_with(|| leases.subscribe(until - 1))
             .raise(until - 1);
@@ -447,7 +447,7 @@ impl Subscriptions {
                 statement.text = Arc::clone(&bound.plan().text);
                 let work = bound.start(Arc::clone(&self.subscriber), token, point.ts);
                 StartState::Pending(OwnedTask::spawn(
-                    &self.session.adapter().host,
+                    self.session.adapter().host(),
                     "live-start",
                     work,
                 ))
@@ -463,8 +463,8 @@ impl Subscriptions {
 
     async fn start_point(&mut self) -> Result<ReadPoint> {
         let adapter = self.session.adapter();
-        adapter.subscriptions.start_turn(&adapter.host).await?;
-        adapter.read_points.join().await
+        adapter.subscriptions().start_turn(adapter.host()).await?;
+        adapter.read_points().join().await
     }
 
     fn admit(&self, new: Statement) -> Result<Statement> {

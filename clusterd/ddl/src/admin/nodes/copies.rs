@@ -56,7 +56,7 @@ impl fmt::Display for UnderReplicatedParts {
 /// cancelled. The node has not been removed.
 pub(super) async fn await_copies(departure: &NodeRemovalWaiter<'_>, id: NodeId) -> Result<()> {
     let NodeRemovalWaiter { adapter, cancel } = departure;
-    let (storage, clock) = (adapter.env.storage(), &adapter.host.clock);
+    let (storage, clock) = (adapter.env().storage(), &adapter.host().clock);
     let has_parts = storage
         .view()
         .parts()
@@ -67,7 +67,7 @@ pub(super) async fn await_copies(departure: &NodeRemovalWaiter<'_>, id: NodeId) 
         let status = NodeStatus::Draining;
         change_nodes(adapter, cancel, NodeOp::SetStatus { node: id, status }).await?;
         departure.await_votes(id).await;
-        adapter.env.read_index().await?;
+        adapter.env().read_index().await?;
     }
     let (mut fewest, mut progressed) = (usize::MAX, clock.now());
     let check_not_undrained = || {
@@ -119,7 +119,7 @@ pub(super) async fn await_copies(departure: &NodeRemovalWaiter<'_>, id: NodeId) 
 
 /// Has one other holder of each part read its copy, and repair it while this node is still there.
 async fn verify_copies(departure: &NodeRemovalWaiter<'_>, id: NodeId) -> Result<()> {
-    let env = &departure.adapter.env;
+    let env = departure.adapter.env();
     let (state, others) = (
         env.storage().view().for_backup(),
         answering(departure, &env.storage().view(), id),

@@ -40,9 +40,9 @@ impl NodeRemovalWaiter<'_> {
     /// # Errors
     /// If the statement is cancelled or takes too long. The node has not been removed.
     pub(super) async fn await_handover(&self, id: NodeId) -> Result<()> {
-        let started = self.adapter.host.clock.now();
+        let started = self.adapter.host().clock.now();
         loop {
-            let state = self.adapter.env.storage().view();
+            let state = self.adapter.env().storage().view();
             let serves = self.clusters_to_take_over(&state, id);
             if serves.is_empty() {
                 return Ok(());
@@ -58,13 +58,13 @@ impl NodeRemovalWaiter<'_> {
                     .with_hint("SHOW CLUSTER REPLICAS shows the progress. The node continues to drain."));
             }
             drop(state);
-            self.adapter.host.clock.sleep(LOOK_EVERY).await;
+            self.adapter.host().clock.sleep(LOOK_EVERY).await;
         }
     }
 
     /// UNDRAIN ends the waits, and must not let the removal go ahead.
     pub(super) fn check_not_undrained(&self, id: NodeId) -> Result<()> {
-        if self.adapter.env.storage().view().members().nodes()[&id].status != NodeStatus::Active {
+        if self.adapter.env().storage().view().members().nodes()[&id].status != NodeStatus::Active {
             return Ok(());
         }
         let message = format!("node {} was undrained, and is not removed", id.0);
@@ -76,7 +76,7 @@ impl NodeRemovalWaiter<'_> {
 
     /// Refuses a removal after which most voters of ENV could be silent nodes.
     pub(super) fn check_majority_remains(&self, id: NodeId) -> Result<()> {
-        let state = self.adapter.env.storage().view();
+        let state = self.adapter.env().storage().view();
         let others = || {
             state
                 .members()
@@ -111,7 +111,7 @@ impl NodeRemovalWaiter<'_> {
     /// Gives the groups of CLUSTERs a moment to leave a draining node. If it stopped while a group's
     /// only vote moves, that group would have to be replaced.
     pub(super) async fn await_votes(&self, id: NodeId) {
-        let clock = &self.adapter.host.clock;
+        let clock = &self.adapter.host().clock;
         let started = clock.now();
         // One group remains: the node stays a member of ENV's.
         while self.answers(id) && self.holders(id).await.len() > 1 {
@@ -153,9 +153,9 @@ impl NodeRemovalWaiter<'_> {
     }
 
     pub(super) fn answers(&self, id: NodeId) -> bool {
-        let known = self.adapter.neighbours.known();
+        let known = self.adapter.neighbours().known();
         let neighbour = known.get(&id);
-        id == self.adapter.env.node()
+        id == self.adapter.env().node()
             || neighbour.is_some_and(|neighbour| neighbour.silent_since.is_none())
     }
 
@@ -185,7 +185,7 @@ impl NodeRemovalWaiter<'_> {
     /// If the statement is cancelled or takes too long. The node has been removed from the
     /// environment, and leaves the groups later.
     pub(super) async fn await_departure(&self, id: NodeId) -> Result<()> {
-        let started = self.adapter.host.clock.now();
+        let started = self.adapter.host().clock.now();
         loop {
             let holders = self.holders(id).await;
             if holders.is_empty() {
@@ -204,7 +204,7 @@ impl NodeRemovalWaiter<'_> {
                         id.0
                     )));
             }
-            self.adapter.host.clock.sleep(LOOK_EVERY).await;
+            self.adapter.host().clock.sleep(LOOK_EVERY).await;
         }
     }
 
@@ -220,7 +220,7 @@ impl NodeRemovalWaiter<'_> {
             return Err(SqlError::shutdown());
         }
         self.cancel.check()?;
-        if self.adapter.host.clock.now().since(started) >= longest {
+        if self.adapter.host().clock.now().since(started) >= longest {
             Err(SqlError::new(
                 SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
                 late,
@@ -234,15 +234,15 @@ impl NodeRemovalWaiter<'_> {
     /// answers are included.
     async fn holders(&self, id: NodeId) -> Vec<String> {
         let adapter = self.adapter;
-        let state = adapter.env.storage().view();
-        let me = adapter.env.node();
+        let state = adapter.env().storage().view();
+        let me = adapter.env().node();
         let others = state.members().nodes().values();
         let others = others.filter(|node| node.status != NodeStatus::Removed && node.id != me);
         let others = others.map(|node| node.id).collect();
-        let led = adapter.clusters.progress(others).await;
+        let led = adapter.clusters().progress(others).await;
         // Read the state again: groups may have been placed in the meantime.
-        let state = adapter.env.storage().view();
-        let group = adapter.env.group();
+        let state = adapter.env().storage().view();
+        let group = adapter.env().group();
         let in_env = group.status().borrow().members.contains_key(&id.0);
         let env = in_env.then(|| "the environment's own group".to_owned());
         let clusters = state.catalog().clusters.values();

@@ -52,12 +52,12 @@ pub(super) fn remote(
     let parquet = (options.format == CopyFormat::Parquet).then(objects::parquet);
     let (parquet, adapter) = (parquet.transpose()?, attempt.adapter);
     let store = match place.connection {
-        None => Box::new(Files::of(&adapter.config, &adapter.host)?),
+        None => Box::new(Files::of(adapter.config(), adapter.host())?),
         Some(id) => {
             let state = attempt.txn.snapshot().view(point).0;
             objects::s3(
                 Options::by_id(adapter.upstream_context(state), id)?,
-                &adapter.host,
+                adapter.host(),
             )?
         }
     };

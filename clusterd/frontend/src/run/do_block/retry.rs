@@ -68,7 +68,7 @@ impl Retryable for SingleDo<'_> {
         _: Option<QueueWaitOutcome>,
     ) -> Result<(), Failure> {
         settle_locks(&mut session.attempt()).await?;
-        let began = session.adapter().host.clock.now();
+        let began = session.adapter().host().clock.now();
         let has_retries = self.retries < QUEUED_RETRIES_MAX && self.long_attempts < RETRIES_MAX;
         let locks = session.durable_locks().session_locks().clone();
         begin_pipeline(&mut session.attempt());
@@ -78,7 +78,7 @@ impl Retryable for SingleDo<'_> {
         };
         let done = run_outermost(session, self.block, &mut frame, self.deadline).await;
         self.can_retry = frame.can_retry(session);
-        let took = session.adapter().host.clock.now().since(began);
+        let took = session.adapter().host().clock.now().since(began);
         self.long_attempts += u32::from(took >= LONG_ATTEMPT);
         drop(frame);
         if done.is_err() {

@@ -84,7 +84,7 @@ async fn of_object(
         let message = format!("the plan of \"{}\" cannot be read", item.name);
         return Err(SqlError::internal(message));
     };
-    let (clusters, id) = (&attempt.adapter.clusters, catalog.dataflow_of(item.id));
+    let (clusters, id) = (attempt.adapter.clusters(), catalog.dataflow_of(item.id));
     // A dataflow of this transaction starts at COMMIT, and so may its CLUSTER.
     let measured = if attempt
         .txn
@@ -116,7 +116,7 @@ async fn of_object(
             .filter(|of| (of.replica, of.dataflow) == (replica, id));
         text += &storage(
             &Vec::from_iter(own),
-            attempt.adapter.env.storage().view().last_ts(),
+            attempt.adapter.env().storage().view().last_ts(),
         );
     }
     Ok(text)

@@ -99,7 +99,7 @@ fn removals_first(feed: &SinkFeed, mut rows: ConsolidatedRows) -> Result<Consoli
 fn consolidator(feed: &SinkFeed) -> Consolidator {
     let spill = Spill {
         threshold_bytes: SORT_BYTES,
-        files: TempSpace::new(&feed.adapter.temp_dir).files(None),
+        files: TempSpace::new(feed.adapter.temp_dir()).files(None),
     };
-    Consolidator::new(&feed.adapter.memory, &spill)
+    Consolidator::new(feed.adapter.memory(), &spill)
 }

@@ -45,7 +45,7 @@ impl<'a> Reader<'a> {
             feed,
             start,
             batches,
-            began: feed.adapter.env.storage().view().last_ts(),
+            began: feed.adapter.env().storage().view().last_ts(),
             begins_snapshot: false,
             upper: start.from,
             failing: None,
@@ -115,14 +115,14 @@ impl<'a> Reader<'a> {
 
     /// The latest time, or the last one of the write that is being repeated.
     async fn now(&self) -> Result<Timestamp> {
-        let state = self.feed.adapter.read_points.join().await?.state;
+        let state = self.feed.adapter.read_points().join().await?.state;
         Ok(self
             .repeated()
             .map_or(state.last_ts(), |write| write.upper - 1))
     }
 
     fn state(&self) -> Result<Arc<State>> {
-        let state = self.feed.adapter.env.storage().view();
+        let state = self.feed.adapter.env().storage().view();
         self.feed.check_current(state.catalog())?;
         Ok(state)
     }
@@ -176,7 +176,7 @@ impl<'a> Reader<'a> {
             };
             self.batches.send(Ok(batch)).await?;
         }
-        self.feed.adapter.host.clock.sleep(GAP_CHECK_PERIOD).await;
+        self.feed.adapter.host().clock.sleep(GAP_CHECK_PERIOD).await;
         Ok(())
     }
 
@@ -216,7 +216,7 @@ impl<'a> Reader<'a> {
         let before = self.upper;
         let Err(error) = self.stream(span, is_search).await else {
             if is_constant && !is_search {
-                self.feed.adapter.host.clock.sleep(CONSTANT_PERIOD).await;
+                self.feed.adapter.host().clock.sleep(CONSTANT_PERIOD).await;
             }
             return Ok(());
         };
@@ -248,7 +248,7 @@ impl<'a> Reader<'a> {
             // The replica may be ahead of this node, which then would not know all gaps.
             self.feed
                 .adapter
-                .env
+                .env()
                 .wait_for_time(batch.upper.saturating_sub(1))
                 .await?;
             let end = self

@@ -53,7 +53,7 @@ pub(super) async fn read_rows(
     let (relation, arity) = feed.relation_at(as_of);
     let is_view = feed
         .adapter
-        .env
+        .env()
         .storage()
         .view()
         .catalog()
@@ -231,14 +231,14 @@ async fn run(
         .ok_or_else(SqlError::conflict)?;
     let output = run_simple(&mut session, parsed).await.map_err(|error| {
         // An error about a name that has just changed must not count as one of a row.
-        if adapter.env.storage().view().catalog().version == catalog.version {
+        if adapter.env().storage().view().catalog().version == catalog.version {
             error
         } else {
             SqlError::conflict()
         }
     })?;
     // Meanwhile the name may have gone to another relation, or a policy may have come.
-    let state = adapter.env.storage().view();
+    let state = adapter.env().storage().view();
     if name_of(state.catalog(), relation) != Some(name) {
         return Err(SqlError::conflict());
     }

@@ -45,7 +45,7 @@ impl Stream {
         key: Digest,
         plan: impl FnOnce() -> Result<(Stage, Option<DataflowPermit>)>,
     ) -> Result<Arc<Stream>> {
-        let streams = &adapter.subscriptions.streams;
+        let streams = &adapter.subscriptions().streams;
         let is_running = |stream: &Arc<Stream>| stream.progress.borrow().failure.is_none();
         if let Some(stream) = streams.get(&key).filter(is_running) {
             return Ok(stream);
@@ -65,7 +65,7 @@ impl Stream {
             adapter: Arc::clone(adapter),
             router: Arc::clone(&router),
             progress: sender,
-            lease: adapter.leases.subscribe(as_of),
+            lease: adapter.leases().subscribe(as_of),
             chunks: VecDeque::new(),
         };
         let work = async move {
@@ -78,7 +78,7 @@ impl Stream {
         Stream {
             router,
             progress,
-            _task: OwnedTask::spawn(&adapter.host, "subscription-stream", Box::pin(work)),
+            _task: OwnedTask::spawn(adapter.host(), "subscription-stream", Box::pin(work)),
             _permit: permit,
         }
     }
@@ -123,7 +123,7 @@ impl BatchReceiver {
     async fn run(&mut self, stage: Stage) -> Result<()> {
         let mut batches = self
             .adapter
-            .clusters
+            .clusters()
             .subscribe(stage.cluster, stage.dataflow, stage.catalog_version)
             .await?;
         loop {
@@ -146,7 +146,7 @@ impl BatchReceiver {
     }
 
     async fn route(&mut self, updates: Vec<Update>) {
-        let now = self.adapter.host.clock.now();
+        let now = self.adapter.host().clock.now();
         while let Some(&(arrived, count)) = self.chunks.front()
             && (now.since(arrived) > RETAIN_FOR || self.router.lock().bytes() > RETAINED_BYTES_MAX)
         {

@@ -63,7 +63,7 @@ impl Issuers {
         if let JwtKeys::Secret(secret) = options.keys {
             let keys = keys::of_secret(
                 &adapter
-                    .upstream_context(&adapter.env.storage().view())
+                    .upstream_context(&adapter.env().storage().view())
                     .secret(secret)?,
             );
             if keys.is_empty() {
@@ -84,7 +84,7 @@ impl Issuers {
             return Ok(keys);
         }
         let mut schedule = issuer.schedule.lock().await;
-        let now = adapter.host.clock.now();
+        let now = adapter.host().clock.now();
         if known().is_none() && schedule.unknown_key_at.is_none_or(|at| now >= at) {
             schedule.unknown_key_at = schedule.refresh_at.map(|_| now + UNKNOWN_KEY_EVERY);
             issuer.refresh(adapter, options, &mut schedule).await;
@@ -117,10 +117,10 @@ impl Issuers {
             if let Ok(mut schedule) = Arc::clone(&issuer.schedule).try_lock_owned()
                 && schedule
                     .refresh_at
-                    .is_none_or(|at| adapter.host.clock.now() >= at)
+                    .is_none_or(|at| adapter.host().clock.now() >= at)
             {
                 let (own, options) = (Arc::clone(adapter), Arc::clone(options));
-                drop(adapter.host.spawn.spawn(
+                drop(adapter.host().spawn.spawn(
                     "issuer-keys",
                     Box::pin(async move { issuer.refresh(&own, &options, &mut schedule).await }),
                 ));
@@ -135,7 +135,7 @@ impl Issuers {
 
 impl Issuer {
     async fn refresh(&self, adapter: &Adapter, options: &JwtOptions, schedule: &mut Schedule) {
-        let clock = &*adapter.host.clock;
+        let clock = &*adapter.host().clock;
         let fetched = within(clock, ANSWER_WITHIN, fetch(adapter, options))
             .await
             .unwrap_or(Err(FetchError::Timeout));
@@ -163,7 +163,7 @@ fn fetch<'a>(
     options: &'a JwtOptions,
 ) -> host::BoxFuture<'a, Result<Vec<Key>, FetchError>> {
     let guard = adapter
-        .upstream_context(&adapter.env.storage().view())
+        .upstream_context(&adapter.env().storage().view())
         .guard();
     Box::pin(async move {
         let url = if let JwtKeys::Jwks(url) = &options.keys {

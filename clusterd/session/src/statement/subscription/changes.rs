@@ -72,7 +72,7 @@ impl Changes {
                 self.feed = switched.feed;
                 self.arrived = switched.rest.into_iter().map(Ok).collect();
                 (self.switch, self.has_switched) = (None, true);
-                let latest = self.adapter.env.storage().view();
+                let latest = self.adapter.env().storage().view();
                 self.admission.lock().renew(latest.catalog())?;
                 return Ok(self.pass(switched.batch));
             }
@@ -86,7 +86,7 @@ impl Changes {
                 let batch = batch.unwrap_or_else(|| Err(SqlError::shutdown()));
                 self.arrived.push_back(batch);
             }
-            let env = &self.adapter.env;
+            let env = self.adapter.env();
             if let Some(last) = self.last_arrived()
                 && env.storage().view().last_ts() < last
             {
@@ -124,7 +124,7 @@ impl Changes {
 
     /// Returns the valid part of the batch. If a switch comes first, begins to follow that.
     fn check(&mut self, arrived: Result<SubscribeBatch>) -> Result<Option<SubscribeBatch>> {
-        let latest = self.adapter.env.storage().view();
+        let latest = self.adapter.env().storage().view();
         let is_paced = self.is_paced();
         let (catalog, stage) = (latest.catalog(), &mut self.feed.stage);
 
@@ -194,7 +194,7 @@ impl Changes {
 
     /// The error for a switch that could not be followed.
     fn explain(&self, error: SqlError) -> SqlError {
-        let latest = self.adapter.env.storage().view();
+        let latest = self.adapter.env().storage().view();
         let dependencies = &self.feed.stage.dependencies;
         match dependencies.check_not_dropped(latest.catalog()) {
             Ok(()) => error,

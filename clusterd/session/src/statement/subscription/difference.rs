@@ -40,12 +40,12 @@ pub(super) async fn in_cluster(adapter: &Adapter, difference: Difference) -> Res
     let mut updates = vec![];
     let (mut bytes, mut share) = (0, None);
     for dataflow in [difference.old_changes, difference.subtraction] {
-        let handle = adapter.clusters.subscribe(cluster, dataflow, version);
+        let handle = adapter.clusters().subscribe(cluster, dataflow, version);
         let (mut handle, mut is_complete) = (handle.await?, false);
         while !is_complete {
             let batch = next_batch(&mut handle).await?;
             bytes += batch.byte_len();
-            adapter.memory.hold(&mut share, bytes)?;
+            adapter.memory().hold(&mut share, bytes)?;
             is_complete = batch.upper.is_none();
             updates.extend(batch.updates?);
         }
@@ -82,7 +82,7 @@ pub(super) async fn on_gateway(
     loop {
         let batch = next_batch(&mut old).await?;
         bytes += batch.byte_len();
-        adapter.memory.hold(&mut share, bytes)?;
+        adapter.memory().hold(&mut share, bytes)?;
         let changes = batch.updates?;
         host::block_in_place(|| {
             for (time, row, diff) in changes {
@@ -96,7 +96,9 @@ pub(super) async fn on_gateway(
         }
     }
     let first = next_batch(&mut new.handle).await?;
-    adapter.memory.hold(&mut share, bytes + first.byte_len())?;
+    adapter
+        .memory()
+        .hold(&mut share, bytes + first.byte_len())?;
     let mut rows = first.updates?;
     let later = rows.split_off(rows.partition_point(|(time, _, _)| *time <= at));
     host::block_in_place(|| {

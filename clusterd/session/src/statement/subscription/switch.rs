@@ -98,7 +98,7 @@ pub(super) struct RunningStage {
 
 impl RunningStage {
     pub async fn begin(adapter: &Adapter, stage: Stage) -> Result<RunningStage> {
-        let (clusters, dataflow) = (&adapter.clusters, stage.dataflow.clone());
+        let (clusters, dataflow) = (adapter.clusters(), stage.dataflow.clone());
         let handle = clusters.subscribe(stage.cluster, dataflow, stage.catalog_version);
         let handle = handle.await?;
         Ok(RunningStage { handle, stage })
@@ -155,7 +155,7 @@ impl PendingSwitch {
                 return Ok(CompletedSwitch::new(updates, feed, None));
             }
             let old = own
-                .clusters
+                .clusters()
                 .subscribe(cluster, dataflow, new.catalog_version);
             let (old, mut feed) = (old.await?, RunningStage::begin(&own, new).await?);
             let (updates, rest) = on_gateway(&own, old, &mut feed, from).await?;
@@ -163,7 +163,7 @@ impl PendingSwitch {
         };
         let follow = in_turn(Arc::clone(adapter), Box::pin(follow));
         Ok(PendingSwitch(OwnedTask::spawn(
-            &adapter.host,
+            adapter.host(),
             "subscribe-switch",
             Box::pin(follow),
         )))
@@ -181,11 +181,11 @@ impl PendingSwitch {
 /// All subscribers of a view reach its switch at once. They take turns, so that the node does not
 /// hold all their rows together.
 async fn in_turn<T>(adapter: Arc<Adapter>, mut work: impl Future<Output = T> + Unpin) -> T {
-    let turn = adapter.switch_turn.lock().await;
+    let turn = adapter.switch_turn().lock().await;
     tokio::select! {
         biased;
         done = &mut work => return done,
-        () = adapter.host.clock.sleep(TURN_MAX) => drop(turn),
+        () = adapter.host().clock.sleep(TURN_MAX) => drop(turn),
     }
     work.await
 }

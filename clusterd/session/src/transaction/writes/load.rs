@@ -96,11 +96,11 @@ impl Transaction {
         adapter: &Adapter,
         me: &catalog::session::Session,
     ) -> Result<Vec<Check>> {
-        let files = adapter.env.files();
+        let files = adapter.env().files();
         if self.writes.loads.is_none() && self.writes.bytes < files.config().load_bytes(true) {
             return Ok(vec![]);
         }
-        let latest = adapter.env.storage().view();
+        let latest = adapter.env().storage().view();
         let point = self
             .snapshot
             .read_point()
