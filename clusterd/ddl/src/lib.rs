@@ -220,36 +220,27 @@ async fn add_changes(
     {
         Box::pin(unique::check_rows(attempt, create, point, &catalog)).await?;
     }
-    let ops = match plan {
-        DdlPlan::CreateMaterializedView(_)
-        | DdlPlan::CreateIndex(_)
-        | DdlPlan::CreateView(_)
-        | DdlPlan::CreateTableLike { .. }
-        | DdlPlan::Drop(_)
-        | DdlPlan::DiscardTemp(_)
-        | DdlPlan::Function(_)
-        | DdlPlan::AlterSchema { .. } => {
-            let cancel = Arc::clone(attempt.cancel);
-            let ops = || plan::budget::within(cancel, || catalog_ops(attempt, plan, &catalog));
-            host::block_in_place(ops)?.0?
-        }
-        DdlPlan::Alter(alter) => {
-            Box::pin(alter::alter(attempt, alter, point, &catalog)).await?;
-            return Ok(Output::Complete(tag.to_owned()));
-        }
-        DdlPlan::Type(plan) => {
-            if let TypeStep::Drop { tables, .. } = &plan.step {
-                for table in tables {
-                    Box::pin(alter::alter(attempt, table, point, &catalog)).await?;
-                }
+    if let DdlPlan::Alter(alter) = plan {
+        Box::pin(alter::alter(attempt, alter, point, &catalog)).await?;
+        return Ok(Output::Complete(tag.to_owned()));
+    }
+    if let DdlPlan::Type(plan) = plan {
+        if let TypeStep::Drop { tables, .. } = &plan.step {
+            for table in tables {
+                Box::pin(alter::alter(attempt, table, point, &catalog)).await?;
             }
-            types::change_type(attempt, plan, point, &catalog)?;
-            return Ok(Output::Complete(tag.to_owned()));
         }
-        DdlPlan::External(plan) => {
-            vec![external::put_external(attempt, plan, point, &catalog).await?]
-        }
-        _ => catalog_ops(attempt, plan, &catalog)?,
+        types::change_type(attempt, plan, point, &catalog)?;
+        return Ok(Output::Complete(tag.to_owned()));
+    }
+    let ops = if let DdlPlan::External(plan) = plan {
+        vec![external::put_external(attempt, plan, point, &catalog).await?]
+    } else if plan.traits().plans_dataflows {
+        let cancel = Arc::clone(attempt.cancel);
+        let ops = || plan::budget::within(cancel, || catalog_ops(attempt, plan, &catalog));
+        host::block_in_place(ops)?.0?
+    } else {
+        catalog_ops(attempt, plan, &catalog)?
     };
     if let DdlPlan::Drop(_) = plan {
         let change = |name: &str| format!("drop an index that \"{name}\" reads");

@@ -65,6 +65,19 @@ fn of_bytes(bytes: &[u8]) -> u64 {
     u64::from_be_bytes(first)
 }
 
+/// The first 16 bytes, padded with zeros. If these numbers differ, the byte strings have their order.
+#[inline]
+pub fn byte_prefix(bytes: &[u8]) -> u128 {
+    match bytes.first_chunk() {
+        Some(first) => u128::from_be_bytes(*first),
+        None => {
+            let mut padded = [0; 16];
+            padded[..bytes.len()].copy_from_slice(bytes);
+            u128::from_be_bytes(padded)
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

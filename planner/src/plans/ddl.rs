@@ -350,43 +350,105 @@ pub struct AddedColumn {
     pub value: ScalarExpr,
 }
 
+/// The properties of a [`DdlPlan`] by which later stages treat statements alike.
+#[derive(Clone, Copy)]
+pub struct DdlTraits<'a> {
+    pub rows: RowUse<'a>,
+    /// Whether the statement can run again at COMMIT, if the catalog has changed meanwhile.
+    pub is_replayable: bool,
+    /// Whether the statement may optimize dataflows, which can take long.
+    pub plans_dataflows: bool,
+}
+
+/// How a statement uses the rows of existing relations.
+#[derive(Clone, Copy)]
+pub enum RowUse<'a> {
+    Nothing,
+    Copies(&'a CreateTableAsPlan),
+    Maintains(&'a Mir),
+    Indexes(GlobalId),
+    Truncates(&'a [GlobalId]),
+}
+
 impl DdlPlan {
-    /// The relations whose rows become those of a new table.
-    pub fn reads(&self) -> BTreeSet<GlobalId> {
+    pub fn traits(&self) -> DdlTraits<'_> {
+        let plain = DdlTraits {
+            rows: RowUse::Nothing,
+            is_replayable: true,
+            plans_dataflows: false,
+        };
+        let planning = DdlTraits {
+            plans_dataflows: true,
+            ..plain
+        };
+        let once = DdlTraits {
+            is_replayable: false,
+            ..plain
+        };
         match self {
-            DdlPlan::CreateTableAs(create) => create.rows.depends_on(),
-            DdlPlan::CreateRetaining { create, .. } => create.reads(),
             DdlPlan::CreateTable(_)
-            | DdlPlan::CreateTableFromPrepared { .. }
-            | DdlPlan::CreateView(_)
-            | DdlPlan::CreateMaterializedView(_)
-            | DdlPlan::ReplaceMaterializedView(_)
-            | DdlPlan::CreateIndex(_)
             | DdlPlan::CreateSource(_)
             | DdlPlan::CreateSchema { .. }
             | DdlPlan::CreateDatabase { .. }
             | DdlPlan::CreateCluster(_)
             | DdlPlan::AlterCluster(_)
             | DdlPlan::RenameCluster { .. }
-            | DdlPlan::Drop(_)
-            | DdlPlan::DiscardTemp(_)
             | DdlPlan::Alter(_)
-            | DdlPlan::AlterSchema { .. }
             | DdlPlan::AlterDatabase(_)
             | DdlPlan::Replan { .. }
             | DdlPlan::Retain { .. }
-            | DdlPlan::Truncate { .. }
             | DdlPlan::Comment { .. }
-            | DdlPlan::Lock { .. }
-            | DdlPlan::CreateTableLike { .. }
             | DdlPlan::CreateSequence(_)
             | DdlPlan::AlterSequence(_)
             | DdlPlan::Type(_)
+            | DdlPlan::External(_) => plain,
+            DdlPlan::CreateView(_)
+            | DdlPlan::CreateTableLike { .. }
+            | DdlPlan::Drop(_)
+            | DdlPlan::DiscardTemp(_)
             | DdlPlan::Function(_)
-            | DdlPlan::Role(_)
-            | DdlPlan::External(_)
+            | DdlPlan::AlterSchema { .. } => planning,
+            DdlPlan::CreateTableFromPrepared { .. }
+            | DdlPlan::Lock { .. }
             | DdlPlan::Ingest(_)
-            | DdlPlan::CreateSink(_) => BTreeSet::new(),
+            | DdlPlan::CreateSink(_) => once,
+            // The client has the token of the first run.
+            DdlPlan::Role(role) if role.shows_token() => once,
+            DdlPlan::Role(_) => plain,
+            DdlPlan::CreateTableAs(create) => DdlTraits {
+                rows: RowUse::Copies(create),
+                ..plain
+            },
+            DdlPlan::CreateMaterializedView(create) => DdlTraits {
+                rows: RowUse::Maintains(&create.mir),
+                ..planning
+            },
+            DdlPlan::ReplaceMaterializedView(replace) => DdlTraits {
+                rows: RowUse::Maintains(&replace.create.mir),
+                is_replayable: false,
+                ..planning
+            },
+            DdlPlan::CreateIndex(create) => DdlTraits {
+                rows: RowUse::Indexes(create.on),
+                ..planning
+            },
+            DdlPlan::Truncate { tables, .. } => DdlTraits {
+                rows: RowUse::Truncates(tables),
+                ..once
+            },
+            DdlPlan::CreateRetaining { create, .. } => DdlTraits {
+                is_replayable: false,
+                ..create.traits()
+            },
+        }
+    }
+
+    /// The relations whose rows become those of a new table.
+    pub fn reads(&self) -> BTreeSet<GlobalId> {
+        if let RowUse::Copies(create) = self.traits().rows {
+            create.rows.depends_on()
+        } else {
+            BTreeSet::new()
         }
     }
 }

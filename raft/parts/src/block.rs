@@ -11,6 +11,7 @@
 use std::ops::Range;
 
 use fault_injection::Bug;
+use repr::byte_prefix;
 use repr::{Diff, Timestamp};
 
 use crate::part::FORMAT;
@@ -117,7 +118,7 @@ impl Block {
         // Most keys differ in their first 12 bytes. These are sorted as numbers, with the position
         // in the low bits, which takes no cache miss.
         let number =
-            |(at, slot): (u32, &Slot)| prefix(slot.pair(bytes).0) >> 32 << 32 | u128::from(at);
+            |(at, slot): (u32, &Slot)| byte_prefix(slot.pair(bytes).0) >> 32 << 32 | u128::from(at);
         let mut order: Vec<u128> = (0..).zip(&self.slots).map(number).collect();
         order.sort_unstable();
         let slot = |number: &u128| self.slots[*number as u32 as usize];
@@ -203,19 +204,6 @@ impl Block {
             });
         }
         (end == data && !slots.is_empty()).then_some(Block { bytes, slots })
-    }
-}
-
-/// The first bytes of a key, as a number that sorts like them.
-#[inline]
-pub(crate) fn prefix(key: &[u8]) -> u128 {
-    match key.first_chunk() {
-        Some(first) => u128::from_be_bytes(*first),
-        None => {
-            let mut padded = [0; 16];
-            padded[..key.len()].copy_from_slice(key);
-            u128::from_be_bytes(padded)
-        }
     }
 }
 

@@ -8,9 +8,9 @@ use std::cmp::Ordering;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
+use repr::byte_prefix;
 use repr::{Diff, Timestamp};
 
-use crate::block::prefix;
 use crate::read::Blocks;
 use crate::{Block, Caching, KeyRange, Result, Run, Store};
 
@@ -112,7 +112,7 @@ impl Input {
     fn advance(&mut self, store: &dyn Store, scan: &Scan) -> Result<bool> {
         loop {
             if let Some(head) = scan.take(&mut self.left) {
-                (self.head, self.prefix) = (head, prefix(self.block.pair(head).0));
+                (self.head, self.prefix) = (head, byte_prefix(self.block.pair(head).0));
                 return Ok(true);
             }
             let next = self.blocks.as_mut().map(|blocks| blocks.next(store, scan));

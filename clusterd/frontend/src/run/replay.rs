@@ -532,48 +532,10 @@ fn same_columns(old: &Prepared, new: &Prepared) -> bool {
 
 /// Whether the statement changes the catalog, or would change it if the catalog were different.
 fn changes_catalog(compiled: &Compiled) -> bool {
-    let plan = match compiled.plan() {
-        Some(Plan::Ddl(plan)) => plan,
-        Some(Plan::NoOp { .. }) => return true,
-        Some(Plan::Query(_) | Plan::Write(_) | Plan::Control(_) | Plan::Admin(_)) | None => {
-            return false;
-        }
-    };
-    match plan {
-        DdlPlan::CreateTable(_)
-        | DdlPlan::CreateTableAs(_)
-        | DdlPlan::CreateView(_)
-        | DdlPlan::CreateSource(_)
-        | DdlPlan::CreateMaterializedView(_)
-        | DdlPlan::CreateIndex(_)
-        | DdlPlan::CreateSchema { .. }
-        | DdlPlan::CreateDatabase { .. }
-        | DdlPlan::CreateCluster(_)
-        | DdlPlan::AlterCluster(_)
-        | DdlPlan::RenameCluster { .. }
-        | DdlPlan::Drop(_)
-        | DdlPlan::DiscardTemp(_)
-        | DdlPlan::Alter(_)
-        | DdlPlan::AlterSchema { .. }
-        | DdlPlan::AlterDatabase(_)
-        | DdlPlan::Comment { .. }
-        | DdlPlan::CreateTableLike { .. }
-        | DdlPlan::Replan { .. }
-        | DdlPlan::Retain { .. }
-        | DdlPlan::CreateSequence(_)
-        | DdlPlan::AlterSequence(_)
-        | DdlPlan::Type(_)
-        | DdlPlan::Function(_)
-        | DdlPlan::External(_) => true,
-        // The client has the token of the first run.
-        DdlPlan::Role(role) => !role.shows_token(),
-        DdlPlan::CreateTableFromPrepared { .. }
-        | DdlPlan::CreateRetaining { .. }
-        | DdlPlan::Truncate { .. }
-        | DdlPlan::Lock { .. }
-        | DdlPlan::Ingest(_)
-        | DdlPlan::ReplaceMaterializedView(_)
-        | DdlPlan::CreateSink(_) => false,
+    match compiled.plan() {
+        Some(Plan::Ddl(plan)) => plan.traits().is_replayable,
+        Some(Plan::NoOp { .. }) => true,
+        Some(Plan::Query(_) | Plan::Write(_) | Plan::Control(_) | Plan::Admin(_)) | None => false,
     }
 }
 

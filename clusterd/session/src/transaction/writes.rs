@@ -8,7 +8,7 @@ use crate::adapter::read_point::ReadPoint;
 use load::LoadState;
 use plan::memory::{Pool, Reservation};
 use repr::error::Result;
-use repr::{Diff, Row, ShardId};
+use repr::{Diff, Row, ShardId, byte_prefix};
 use state::State;
 use state::command::Write;
 use std::collections::BTreeMap;
@@ -318,22 +318,15 @@ pub fn sort_by_row(updates: &mut [(Row, Diff)]) {
         return;
     }
     // Most rows differ in their first bytes. Copies of those are compared without a cache miss.
-    updates.sort_by_cached_key(|(row, _)| first_bytes(row));
-    for run in updates.chunk_by_mut(|a, b| first_bytes(&a.0) == first_bytes(&b.0)) {
+    let prefix = |(row, _): &(Row, Diff)| byte_prefix(row.as_bytes());
+    // Two halves, because the alignment of `u128` would make each cached key a third larger.
+    updates.sort_by_cached_key(|update| {
+        let prefix = prefix(update);
+        ((prefix >> 64) as u64, prefix as u64)
+    });
+    for run in updates.chunk_by_mut(|a, b| prefix(a) == prefix(b)) {
         run.sort_unstable_by(|a, b| a.0.as_bytes().cmp(b.0.as_bytes()));
     }
-}
-
-/// The first 16 bytes, filled up with zeros. If they differ, rows have the order of these numbers.
-fn first_bytes(row: &Row) -> (u64, u64) {
-    let bytes = row.as_bytes();
-    let first = bytes.first_chunk().copied().unwrap_or_else(|| {
-        let mut filled = [0; 16];
-        filled[..bytes.len()].copy_from_slice(bytes);
-        filled
-    });
-    let number = u128::from_be_bytes(first);
-    ((number >> 64) as u64, number as u64)
 }
 
 #[cfg(test)]

@@ -17,8 +17,8 @@
 //! which the views have other definitions.
 
 use crate::plans::{
-    ControlPlan, CopyToSource, DdlPlan, DeclareSource, MergeKind, Plan, QueryPlan, SelectPlan,
-    WritePlan,
+    ControlPlan, CopyToSource, DdlPlan, DeclareSource, MergeKind, Plan, QueryPlan, RowUse,
+    SelectPlan, WritePlan,
 };
 use crate::query::mentions::Mentions;
 use crate::statement::ddl::function::callers::view_mentions;
@@ -377,55 +377,25 @@ impl Needs {
     }
 
     fn add_ddl(&mut self, plan: &DdlPlan, catalog: &Catalog) {
-        match plan {
-            DdlPlan::CreateTableAs(create) if create.with_data => self.add_query(&create.rows),
-            DdlPlan::CreateTableAs(_) => {}
-            DdlPlan::CreateMaterializedView(create) => self.add_query(&create.mir),
-            DdlPlan::ReplaceMaterializedView(replace) => self.add_query(&replace.create.mir),
-            DdlPlan::Truncate { tables, .. } => {
+        match plan.traits().rows {
+            RowUse::Copies(create) if create.with_data => self.add_query(&create.rows),
+            RowUse::Copies(_) | RowUse::Nothing => {}
+            RowUse::Maintains(query) => self.add_query(query),
+            RowUse::Truncates(tables) => {
                 for table in tables {
                     self.write(catalog, (*table, &[]), Privileges::TRUNCATE);
                 }
             }
             // The index's dataflow computes the view, and the errors of its key quote the view's
             // rows.
-            DdlPlan::CreateIndex(create) => {
-                let on = catalog.item(create.on);
+            RowUse::Indexes(relation) => {
+                let on = catalog.item(relation);
                 if on.is_some_and(|on| {
                     matches!(on.kind, ItemKind::View(_) | ItemKind::MaterializedView(_))
                 }) {
-                    self.read(create.on);
+                    self.read(relation);
                 }
             }
-            DdlPlan::CreateRetaining { create, .. } => self.add_ddl(create, catalog),
-            // These statements read no rows.
-            DdlPlan::CreateTable(_)
-            | DdlPlan::CreateTableFromPrepared { .. }
-            | DdlPlan::CreateView(_)
-            | DdlPlan::CreateSource(_)
-            | DdlPlan::CreateSchema { .. }
-            | DdlPlan::CreateDatabase { .. }
-            | DdlPlan::CreateCluster(_)
-            | DdlPlan::AlterCluster(_)
-            | DdlPlan::RenameCluster { .. }
-            | DdlPlan::Drop(_)
-            | DdlPlan::DiscardTemp(_)
-            | DdlPlan::Alter(_)
-            | DdlPlan::AlterSchema { .. }
-            | DdlPlan::AlterDatabase(_)
-            | DdlPlan::Replan { .. }
-            | DdlPlan::Retain { .. }
-            | DdlPlan::Comment { .. }
-            | DdlPlan::Lock { .. }
-            | DdlPlan::CreateTableLike { .. }
-            | DdlPlan::CreateSequence(_)
-            | DdlPlan::AlterSequence(_)
-            | DdlPlan::Type(_)
-            | DdlPlan::Function(_)
-            | DdlPlan::Role(_)
-            | DdlPlan::External(_)
-            | DdlPlan::Ingest(_)
-            | DdlPlan::CreateSink(_) => {}
         }
     }
 
