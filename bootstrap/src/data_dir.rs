@@ -2,7 +2,6 @@
 
 use crate::error::OpenError;
 use crate::files::{read_toml, write_toml};
-use crate::member::Member;
 use host::{DiskLock, Host};
 use mesh::Generation;
 use repr::{Level, NodeId};
@@ -230,16 +229,6 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// Opens the directory. If it is empty or missing, creates an environment of its own:
-    /// [`Member::open`] without the keys.
-    ///
-    /// # Errors
-    /// If it cannot be used, is in use, holds something else, or is damaged. Nothing is changed
-    /// then.
-    pub fn open(host: &Host, path: &Path) -> Result<DataDir, OpenError> {
-        Ok(Member::open(host, path, "")?.data_dir)
-    }
-
     /// Notes, durably, that the environment has been formed. Must precede the first acknowledged
     /// write: if the directory loses its log afterwards, it is refused instead of being formed
     /// again.
@@ -419,7 +408,12 @@ fn count_start(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::member::Member;
     use std::sync::Arc;
+
+    fn open_dir(host: &Host, path: &Path) -> Result<DataDir, OpenError> {
+        Ok(Member::open(host, path, "")?.data_dir)
+    }
 
     fn host() -> Host {
         Host {
@@ -433,15 +427,15 @@ mod tests {
     #[tokio::test]
     async fn identity_stays_and_starts_are_counted() {
         let (host, dir) = (host(), tempfile::tempdir().unwrap());
-        let first = DataDir::open(&host, dir.path()).unwrap();
+        let first = open_dir(&host, dir.path()).unwrap();
         assert!(first.is_new());
         let identity = first.identity().clone();
         assert!(matches!(
-            DataDir::open(&host, dir.path()),
+            open_dir(&host, dir.path()),
             Err(OpenError::Locked { .. })
         ));
         drop(first);
-        let second = DataDir::open(&host, dir.path()).unwrap();
+        let second = open_dir(&host, dir.path()).unwrap();
         assert_eq!((second.identity(), second.is_new()), (&identity, false));
         assert!(second.starts() > 1);
     }
@@ -450,7 +444,7 @@ mod tests {
     #[tokio::test]
     async fn a_directory_is_refused_by_releases_that_lack_its_level() {
         let (host, dir) = (host(), tempfile::tempdir().unwrap());
-        let open = || DataDir::open(&host, dir.path());
+        let open = || open_dir(&host, dir.path());
         for (level, format) in [(0, 1), (1, 1), (2, 2), (1, 2)] {
             open().unwrap().mark_level(&host, Level(level)).unwrap();
             assert_eq!(open().unwrap().identity().format, format);
@@ -468,7 +462,7 @@ mod tests {
             clock: clock.clone(),
             ..host()
         };
-        let start = || DataDir::open(&host, dir.path()).unwrap().starts();
+        let start = || open_dir(&host, dir.path()).unwrap().starts();
         assert_eq!(start(), 1);
         let older = std::fs::read(dir.path().join(STARTS)).unwrap();
         let later = [start(), start(), start()];
@@ -483,12 +477,12 @@ mod tests {
         let (host, dir) = (host(), tempfile::tempdir().unwrap());
         let recovered = |name: &str| {
             let path = dir.path().join(name);
-            let mut opened = DataDir::open(&host, &path).unwrap();
+            let mut opened = open_dir(&host, &path).unwrap();
             assert_eq!(opened.identity().generation(), Generation::FIRST);
             opened.mark_recovered(&host).unwrap();
             let generation = opened.identity().generation();
             drop(opened);
-            let again = DataDir::open(&host, &path).unwrap();
+            let again = open_dir(&host, &path).unwrap();
             assert_eq!(again.identity().generation(), generation);
             generation
         };
@@ -500,13 +494,13 @@ mod tests {
     #[tokio::test]
     async fn a_lost_count_of_starts_is_damage_once_there_is_a_log() {
         let (host, dir) = (host(), tempfile::tempdir().unwrap());
-        drop(DataDir::open(&host, dir.path()).unwrap());
+        drop(open_dir(&host, dir.path()).unwrap());
         std::fs::remove_file(dir.path().join(STARTS)).unwrap();
-        assert_eq!(DataDir::open(&host, dir.path()).unwrap().starts(), 1);
+        assert_eq!(open_dir(&host, dir.path()).unwrap().starts(), 1);
         std::fs::remove_file(dir.path().join(STARTS)).unwrap();
         std::fs::create_dir(dir.path().join("wal")).unwrap();
         assert!(matches!(
-            DataDir::open(&host, dir.path()),
+            open_dir(&host, dir.path()),
             Err(OpenError::Damaged { .. })
         ));
     }
@@ -516,17 +510,17 @@ mod tests {
         let (host, dir) = (host(), tempfile::tempdir().unwrap());
         // A crash after the identity was made, with or without the first files of a log: nothing
         // was acknowledged.
-        drop(DataDir::open(&host, dir.path()).unwrap());
+        drop(open_dir(&host, dir.path()).unwrap());
         let wal = dir.path().join(WAL);
         std::fs::create_dir(&wal).unwrap();
         std::fs::write(wal.join("segment"), "x").unwrap();
-        drop(DataDir::open(&host, dir.path()).unwrap());
+        drop(open_dir(&host, dir.path()).unwrap());
         std::fs::remove_dir_all(&wal).unwrap();
-        let mut fresh = DataDir::open(&host, dir.path()).unwrap();
+        let mut fresh = open_dir(&host, dir.path()).unwrap();
         fresh.mark_formed(&host).unwrap();
         drop(fresh);
         let refused = || {
-            let opened = DataDir::open(&host, dir.path());
+            let opened = open_dir(&host, dir.path());
             assert!(matches!(opened, Err(OpenError::LogMissing { .. })));
         };
         refused();
@@ -538,7 +532,7 @@ mod tests {
         std::fs::write(wal.join("segment"), "x").unwrap();
         // The log is back, the count is not.
         assert!(matches!(
-            DataDir::open(&host, dir.path()),
+            open_dir(&host, dir.path()),
             Err(OpenError::Damaged { .. })
         ));
     }
@@ -548,7 +542,7 @@ mod tests {
         let (host, dir) = (host(), tempfile::tempdir().unwrap());
         std::fs::write(dir.path().join("thesis.tex"), "x").unwrap();
         assert!(matches!(
-            DataDir::open(&host, dir.path()),
+            open_dir(&host, dir.path()),
             Err(OpenError::Foreign { .. })
         ));
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
@@ -557,7 +551,7 @@ mod tests {
     #[tokio::test]
     async fn every_changed_byte_of_the_small_files_is_noticed() {
         let (host, dir) = (host(), tempfile::tempdir().unwrap());
-        drop(DataDir::open(&host, dir.path()).unwrap());
+        drop(open_dir(&host, dir.path()).unwrap());
         for name in [IDENTITY, STARTS] {
             let path = dir.path().join(name);
             let good = std::fs::read(&path).unwrap();
@@ -565,7 +559,7 @@ mod tests {
                 let mut bad = good.clone();
                 bad[i] ^= 1;
                 std::fs::write(&path, &bad).unwrap();
-                let opened = DataDir::open(&host, dir.path());
+                let opened = open_dir(&host, dir.path());
                 assert!(
                     matches!(opened, Err(OpenError::Damaged { .. })),
                     "{name} byte {i}"
@@ -573,6 +567,6 @@ mod tests {
             }
             std::fs::write(&path, &good).unwrap();
         }
-        assert!(DataDir::open(&host, dir.path()).is_ok());
+        assert!(open_dir(&host, dir.path()).is_ok());
     }
 }

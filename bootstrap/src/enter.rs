@@ -2,7 +2,7 @@
 
 use crate::data_dir::ClaimedDir;
 use crate::hex;
-use crate::join::{Invitation, JoinFailed, PrintHook, SAY_EVERY, label, settle};
+use crate::invitation::{Invitation, JoinFailed, PrintHook, SAY_EVERY, label, settle};
 use crate::keys::{KeyFiles, Promise, Record};
 use crate::token::Secret;
 use crate::wire::{self, Admitted, Authenticated, BootstrapRequest, Candidate, Reply};

@@ -5,7 +5,7 @@ use crate::apart::too_far_ahead;
 use crate::data_dir::ClaimedDir;
 use crate::formation::{Formation, Step};
 use crate::hex;
-use crate::join::{Invitation, JoinFailed, PrintHook, SAY_EVERY, label, settle};
+use crate::invitation::{Invitation, JoinFailed, PrintHook, SAY_EVERY, label, settle};
 use crate::keys::{KeyFiles, Promise, PromisedFounder, Record};
 use crate::member;
 use crate::token::Secret;
