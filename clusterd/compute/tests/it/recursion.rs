@@ -1,17 +1,10 @@
 //! Loops over random graphs have, at every time, the content that a naive evaluation gives. Their
 //! limits do not depend on history, and their state and work follow the data.
 
-#[path = "support/counting_clock.rs"]
-mod counting_clock;
-#[path = "support/engine.rs"]
-mod engine;
-#[path = "support/lir.rs"]
-mod lir;
-
+use crate::counting_clock::{self, CountingClock};
+use crate::engine::Engine;
+use crate::lir::*;
 use compute::ReplicaConfig;
-use counting_clock::CountingClock;
-use engine::Engine;
-use lir::*;
 use plan::agg::AggregateFunc;
 use plan::lir::{JoinPlan, Node, TopKPlan, WindowPlan};
 use plan::mir::{ColumnOrder, Id, RecursionLimit};

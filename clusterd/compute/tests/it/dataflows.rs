@@ -1,39 +1,25 @@
 //! Dataflows over random histories have, at every time, the content that a naive evaluation of
 //! their plan gives.
 
-#[path = "support/aggregates.rs"]
 mod aggregates;
-#[path = "support/checkpoints.rs"]
 mod checkpoints;
-#[path = "support/disk.rs"]
 mod disk;
-#[path = "support/engine.rs"]
-mod engine;
-#[path = "support/large_groups.rs"]
 mod large_groups;
-#[path = "support/lir.rs"]
-mod lir;
-#[path = "support/multiplicities.rs"]
 mod multiplicities;
-#[path = "support/processes.rs"]
 mod processes;
-#[path = "support/random.rs"]
-mod random;
-#[path = "support/range_joins.rs"]
 mod range_joins;
-#[path = "support/windows.rs"]
 mod windows;
 
+use crate::engine::{self, Engine};
+use crate::lir::*;
+use crate::random::Random;
 use compute::ReplicaConfig;
-use engine::Engine;
-use lir::*;
 use plan::agg::{AggregateFunc, Spread};
 use plan::lir::{DeltaPath, ExportKind, IndexImport, JoinPlan, Node, TopKPlan};
 use plan::mfp::TemporalBound;
 use plan::mir::ColumnOrder;
 use plan::{Dataflow, Mfp, ScalarExpr, TableFunc};
 use protocol::compute::*;
-use random::Random;
 use repr::{Datum, Decimal, Diff, GlobalId, Numeric, Row, RowArena, SqlError, SqlType};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -759,37 +745,40 @@ fn replicas_agree_at_every_time() {
 #[ignore = "a bug on purpose, for the whole process: see the crate `fault_injection`"]
 #[test]
 fn planted_bugs_are_caught() {
-    engine::check_planted_bugs(&[
-        ("h103", dataflows_mean_what_their_plans_mean),
-        ("h104", checkpoints::importers_resume_with_their_exporters),
-        ("h105", checkpoints::importers_resume_with_their_exporters),
-        ("h106", checkpoints::importers_resume_with_their_exporters),
-        ("h107", checkpoints::importers_resume_with_their_exporters),
-        ("h108", checkpoints::importers_resume_with_their_exporters),
-        (
-            "h109",
-            large_groups::heads_are_refilled_until_a_group_is_empty,
-        ),
-        ("h113", checkpoints::importers_resume_with_their_exporters),
-        (
-            "h117",
-            checkpoints::in_doubt_a_dataflow_is_built_from_its_tables,
-        ),
-        ("h25", replicas_agree_at_every_time),
-        ("h100", disk::a_damaged_block_ends_the_dataflow),
-        (
-            "h101",
-            disk::state_on_disk_gives_the_same_rows_at_every_time,
-        ),
-        (
-            "h102",
-            disk::state_on_disk_gives_the_same_rows_at_every_time,
-        ),
-        (
-            "h59",
-            processes::a_later_snapshot_or_a_jump_does_not_wait_for_idle_processes,
-        ),
-    ]);
+    engine::check_planted_bugs(
+        "dataflows::planted_bugs_are_caught",
+        &[
+            ("h103", dataflows_mean_what_their_plans_mean),
+            ("h104", checkpoints::importers_resume_with_their_exporters),
+            ("h105", checkpoints::importers_resume_with_their_exporters),
+            ("h106", checkpoints::importers_resume_with_their_exporters),
+            ("h107", checkpoints::importers_resume_with_their_exporters),
+            ("h108", checkpoints::importers_resume_with_their_exporters),
+            (
+                "h109",
+                large_groups::heads_are_refilled_until_a_group_is_empty,
+            ),
+            ("h113", checkpoints::importers_resume_with_their_exporters),
+            (
+                "h117",
+                checkpoints::in_doubt_a_dataflow_is_built_from_its_tables,
+            ),
+            ("h25", replicas_agree_at_every_time),
+            ("h100", disk::a_damaged_block_ends_the_dataflow),
+            (
+                "h101",
+                disk::state_on_disk_gives_the_same_rows_at_every_time,
+            ),
+            (
+                "h102",
+                disk::state_on_disk_gives_the_same_rows_at_every_time,
+            ),
+            (
+                "h59",
+                processes::a_later_snapshot_or_a_jump_does_not_wait_for_idle_processes,
+            ),
+        ],
+    );
 }
 
 /// A clock that advances by up to three milliseconds whenever it is read: mostly there is no time

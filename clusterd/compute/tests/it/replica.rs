@@ -1,13 +1,8 @@
 //! The replica's duties towards its leader: epochs, inventory, holds, peeks, subscriptions, limits.
 
-#[path = "support/engine.rs"]
-mod engine;
-#[path = "support/lir.rs"]
-mod lir;
-
+use crate::engine::{Answer, Engine};
+use crate::lir::*;
 use compute::{BuildPolicy, ReplicaConfig};
-use engine::{Answer, Engine};
-use lir::*;
 use plan::lir::{Export, ExportKind};
 use plan::{Dataflow, Mfp};
 use protocol::compute::*;

@@ -1,9 +1,9 @@
 //! Replicas of several processes, when these do not see the same things at the same time.
 
-use crate::Random;
 use crate::engine::peers::LinkState;
 use crate::engine::{Answer, Engine};
 use crate::lir::*;
+use crate::random::Random;
 use compute::{Halt, ProcessConfig, Replica, ReplicaConfig, TableChanges, TableWrite};
 use host::{BoxFuture, Spawn, TaskHandle, ThreadHandle};
 use plan::Mfp;

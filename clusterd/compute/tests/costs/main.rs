@@ -3,17 +3,15 @@
 //! Work is counted, not timed: a worker reads its clock in every round, for every activation of an
 //! operator and after every piece of work.
 
-#[path = "support/catching_up.rs"]
 mod catching_up;
-#[path = "support/counting_clock.rs"]
+#[path = "../support/counting_clock.rs"]
 mod counting_clock;
-#[path = "support/engine.rs"]
+#[path = "../support/engine.rs"]
 mod engine;
-#[path = "support/lir.rs"]
+#[path = "../support/lir.rs"]
 mod lir;
-#[path = "support/memory.rs"]
 mod memory;
-#[path = "support/random.rs"]
+#[path = "../support/random.rs"]
 mod random;
 
 use compute::ReplicaConfig;
@@ -355,7 +353,7 @@ fn planted_bugs_of_skipped_work_are_caught() {
         ),
         ("h7f", catching_up::times_that_can_be_read_are_not_skipped),
     ];
-    engine::check_planted_bugs(&bugs);
+    engine::check_planted_bugs("planted_bugs_of_skipped_work_are_caught", &bugs);
 }
 
 #[test]
