@@ -24,6 +24,8 @@ pub struct ReplicaConfig {
     pub node_memory_bytes: u64,
     /// Maximum number of waiting peeks per worker.
     pub peeks_max: usize,
+    /// The longest sleep of a worker that has dataflows. It bounds the delay of periodic maintenance.
+    pub park_max: Duration,
     /// Whether checkpoints also have the dataflows that are quick to build.
     pub checkpoints_all: bool,
     /// `None`: all state stays in memory.
@@ -38,6 +40,7 @@ impl Default for ReplicaConfig {
             memory_bytes_max: None,
             node_memory_bytes: 0,
             peeks_max: 100_000,
+            park_max: Duration::from_millis(100),
             checkpoints_all: false,
             storage: None,
         }

@@ -126,8 +126,6 @@ impl WorkerShared {
 
 /// Maximum number of orders taken per round, so that timely steps and peeks get their turn.
 const ORDERS_PER_ROUND: usize = 4096;
-/// Longest sleep; bounds the delay of periodic maintenance.
-const PARK_MAX: Duration = Duration::from_millis(100);
 
 pub struct ComputeWorker {
     event_log: EventLog,
@@ -326,7 +324,7 @@ impl ComputeWorker {
     fn park_max(&self) -> Option<Duration> {
         let idle =
             self.dataflows.is_empty() && self.retired.is_empty() && self.report.is_accounted();
-        (!idle).then_some(PARK_MAX)
+        (!idle).then_some(self.shared.config.park_max)
     }
 
     /// Processes waiting orders; returns whether there were any.

@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::support::mesh::form;
-use crate::support::node::{Node, column, run};
+use crate::support::node::{Node, alone, column, run};
 
 /// How long a fuzzed connection may stay silent before the next one is tried.
 const QUIET: Duration = Duration::from_millis(30);
@@ -93,6 +93,7 @@ fn malformed_startup_packets_are_survived() {
 
 #[test]
 fn malformed_messages_in_a_session_are_survived() {
+    let alone = alone();
     let mut node = Node::start();
     let seed = seed();
     let mut rng = StdRng::seed_from_u64(seed);
@@ -122,6 +123,7 @@ fn malformed_messages_in_a_session_are_survived() {
         grown < 512 << 20,
         "malformed messages cost {grown} bytes, seed {seed}"
     );
+    drop(alone);
     lives(&mut node, &format!("malformed messages, seed {seed}"));
 }
 

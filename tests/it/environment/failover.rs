@@ -13,7 +13,7 @@ use harness::wire::{Raw, cstr};
 use harness::{Sql, Target};
 
 use crate::support::mesh::form;
-use crate::support::node::{column, refusal, run};
+use crate::support::node::{column, refusal, run, run_alone};
 use crate::support::wait::{PATIENCE, soon, until};
 
 /// Rows written before the leader dies, and in all.
@@ -166,7 +166,7 @@ fn readers_and_subscribers_of_other_nodes_do_not_notice_that_a_leader_dies() {
 #[test]
 #[ignore = "slow"]
 fn a_node_that_is_left_alone_says_so_soon() {
-    run(async {
+    run_alone(async {
         let (mesh, _dir) = form(3).await;
         let sql = mesh.sql(0).await.expect("a session");
         sql.run("create table t (k int)").await.expect("t");
@@ -196,7 +196,7 @@ fn a_node_that_is_left_alone_says_so_soon() {
 /// one of them.
 #[test]
 fn a_query_that_runs_when_its_node_is_left_alone_ends_as_soon_as_a_new_one() {
-    run(async {
+    run_alone(async {
         let (mesh, _dir) = form(3).await;
         let sql = mesh.sql(0).await.expect("a session");
         for setup in [

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use harness::wire::{Raw, cstr};
 
-use crate::support::node::{Node, column, run};
+use crate::support::node::{Node, column, run, run_alone};
 
 /// Begins a subscription on a session of its own.
 fn subscribe(addr: SocketAddr, statement: &str) -> Raw {
@@ -166,7 +166,7 @@ fn whatever_a_subscription_begins_with_it_adds_up() {
 fn clients_that_do_not_read_take_no_memory() {
     const TABLE_BYTES: u64 = 30 << 20;
     const CLIENTS: usize = 6;
-    run(async {
+    run_alone(async {
         let node = Node::start();
         let sql = node
             .sql_after(

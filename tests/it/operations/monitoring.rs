@@ -2,7 +2,7 @@
 
 use crate::support::command::clusterd;
 use crate::support::mesh::{form, sessions};
-use crate::support::node::{Node, all, binary, column, patient, refusal, run};
+use crate::support::node::{Node, all, binary, column, patient, refusal, run, run_alone};
 use crate::support::wait::{soon, until};
 use harness::Sql;
 use harness::mesh::Mesh;
@@ -86,7 +86,7 @@ fn below_feature_level_2_a_node_reports_only_on_itself() {
 
 #[test]
 fn the_metric_of_hydrated_replicas_leaves_out_a_silent_node() {
-    run(async {
+    run_alone(async {
         let (mesh, _dir) = form(3).await;
         let sql = mesh.sql(0).await.expect("a session");
         // PROCESSES is refused until the nodes have agreed on the feature level.

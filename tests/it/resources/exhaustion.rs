@@ -7,7 +7,7 @@ use harness::Sql;
 use harness::server::http_post_json;
 use harness::wire::{Raw, cstr, frame};
 
-use crate::support::node::{Node, column, run};
+use crate::support::node::{Node, column, run, run_alone};
 use crate::support::wait::soon;
 
 const LIMIT_BYTES: u64 = 400 << 20;
@@ -112,7 +112,7 @@ fn planning_counts_towards_memory_and_time() {
 
 #[test]
 fn operands_are_bound_once_or_copied_up_to_a_limit() {
-    run(async {
+    run_alone(async {
         for (level, deep) in [("1", "54001"), ("2", "00000")] {
             let flags = ["--memory-limit", "400MB", "--hold-level", level];
             let node = Node::start_with(|launch| launch.args(&flags));
@@ -300,7 +300,7 @@ fn a_query_that_only_computes_ends_when_its_client_leaves() {
 
 #[test]
 fn exponents_in_json_cost_no_more_than_the_text_is_long() {
-    run(async {
+    run_alone(async {
         let node = small_node();
         let sql = node
             .sql_after("create source s from webhook body format json")

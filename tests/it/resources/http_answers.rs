@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::clients::live::{code, subscribed};
 use crate::resources::exhaustion::small_node;
-use crate::support::node::{Node, run};
+use crate::support::node::{Node, alone, run};
 use crate::support::wait::{PATIENCE, until};
 
 /// A row of 12 MB, whose JSON has 72 MB.
@@ -51,6 +51,7 @@ fn an_answer_of_many_chunks_arrives_whole() {
 #[test]
 #[cfg(target_os = "linux")]
 fn the_json_of_an_answer_is_not_held_in_memory() {
+    let _alone = alone();
     let node = small_node();
     let query = |rows| {
         format!(

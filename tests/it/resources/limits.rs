@@ -8,7 +8,7 @@ use harness::sql::error_text;
 use harness::wire::{Raw, cstr, frame};
 
 use crate::support::mesh::{form, sessions};
-use crate::support::node::{Node, column, run};
+use crate::support::node::{Node, column, run, run_alone};
 
 /// What a bomb may come to: the answer, "too complex" / "too big", a syntax error, or out of memory
 /// for the statement.
@@ -106,7 +106,7 @@ async fn doubling_views(sql: &Sql, name: &str, steps: usize, body: &str) {
 
 #[test]
 fn planning_holds_up_nobody_and_ends_with_the_statement() {
-    run(async {
+    run_alone(async {
         let node = Node::start();
         let sql = node
             .sql_after(
@@ -216,7 +216,7 @@ fn deep_plans_are_taken_or_refused_alike_at_every_node() {
 
 #[test]
 fn statement_over_the_size_limit_is_refused_without_being_read_into_memory() {
-    run(async {
+    run_alone(async {
         let node = Node::start();
         let before = node.server.resident_bytes().expect("resident memory");
         let mut raw = Raw::session(node.server.sql_addr()).expect("a session");

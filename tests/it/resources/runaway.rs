@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use crate::access::rights::all;
-use crate::support::node::{Node, column, refusal, run, views_in_memory};
+use crate::support::node::{Node, column, refusal, run, run_alone, views_in_memory};
 use crate::support::wait::{soon, until};
 
 /// Far below what the work that must stop would take, and far above what a read takes on a busy
@@ -20,7 +20,7 @@ const SETUP: &str = "create table k (a int primary key, b int);
 
 #[test]
 fn a_cross_join_that_is_given_up_is_not_worked_on() {
-    run(async {
+    run_alone(async {
         let node = Node::start();
         let sql = node.sql_after(SETUP).await;
         assert_eq!(column(&sql, "select count(*) from m").await, "0");
@@ -116,7 +116,7 @@ fn a_role_has_a_memory_limit_of_its_own() {
 #[test]
 #[ignore = "slow"]
 fn a_maintained_cross_join_fails_at_the_memory_limit_and_others_go_on() {
-    run(async {
+    run_alone(async {
         let node = Node::start_with(views_in_memory);
         let sql = node.sql_after(SETUP).await;
         for statement in [
@@ -333,7 +333,7 @@ fn format_takes_values_of_any_type() {
 #[test]
 fn costly_rows_stall_no_other_view_and_end_with_their_statement() {
     const HASH: &str = "crypt(x, '$2a$10$abcdefghijklmnopqrstuu')";
-    run(async {
+    run_alone(async {
         let node = Node::start();
         let sql = node
             .sql_after(
@@ -385,7 +385,7 @@ fn costly_rows_stall_no_other_view_and_end_with_their_statement() {
 #[test]
 #[cfg(target_os = "linux")]
 fn padding_is_refused_before_it_is_allocated() {
-    run(async {
+    run_alone(async {
         let node = Node::start_with(|launch| launch.args(&["--memory-limit", "512MB"]));
         let sql = node.sql().await;
         for value in [

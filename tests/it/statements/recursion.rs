@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::support::node::{Node, column, run};
+use crate::support::node::{Node, column, run, run_alone};
 
 const ENDLESS: &str =
     "with recursive t(n) as (select 1::int8 union all select n + 1 from t) select count(*) from t";
@@ -41,7 +41,7 @@ fn recursive_queries_answer_alike_in_every_evaluator() {
 
 #[test]
 fn an_endless_recursion_ends_at_its_limits() {
-    run(async {
+    run_alone(async {
         let node = Node::start_with(|launch| launch.args(&["--memory-limit", "1GB"]));
         let sql = node.sql().await;
         let first = "with recursive t(n) as (select 1 union all select n + 1 from t) select n from t limit 3";

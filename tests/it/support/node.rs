@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::path::PathBuf;
+use std::sync::{PoisonError, RwLock, RwLockWriteGuard};
 use std::time::Duration;
 
 use harness::{Launch, Server, Sql, Watchdog};
@@ -12,6 +13,9 @@ use tempfile::TempDir;
 const CASE_LIMIT: Duration = Duration::from_secs(600);
 /// Nor may it keep its thread for so much longer.
 const HANG_LIMIT: Duration = Duration::from_secs(60);
+
+/// Held by each running case. A case must not run another one.
+static MACHINE: RwLock<()> = RwLock::new(());
 
 /// The binary that cargo built for this test run.
 pub fn binary() -> PathBuf {
@@ -105,6 +109,23 @@ pub fn run(case: impl Future<Output = ()>) {
 
 /// The same for one that has much to do.
 pub fn run_within(limit: Duration, case: impl Future<Output = ()>) {
+    let _shared = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
+    run_now(limit, case);
+}
+
+/// Waits until no case runs, and keeps others from beginning. For a test that measures seconds or
+/// resident memory.
+pub fn alone() -> RwLockWriteGuard<'static, ()> {
+    MACHINE.write().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Runs an asynchronous case [`alone`].
+pub fn run_alone(case: impl Future<Output = ()>) {
+    let _alone = alone();
+    run_now(CASE_LIMIT, case);
+}
+
+fn run_now(limit: Duration, case: impl Future<Output = ()>) {
     let _watchdog = Watchdog::new(limit + HANG_LIMIT);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)

@@ -1,6 +1,6 @@
 //! The replica's duties towards its leader: epochs, inventory, holds, peeks, subscriptions, limits.
 
-use crate::engine::{Answer, Engine};
+use crate::engine::{self, Answer, Engine};
 use crate::lir::*;
 use compute::{BuildPolicy, ReplicaConfig};
 use plan::lir::{Export, ExportKind};
@@ -12,10 +12,14 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
 fn started(workers: usize) -> Engine {
-    let mut engine = Engine::new(ReplicaConfig {
+    started_with(ReplicaConfig {
         workers,
         ..ReplicaConfig::default()
-    });
+    })
+}
+
+fn started_with(config: ReplicaConfig) -> Engine {
+    let mut engine = Engine::new(config);
     engine.create_table(1, vec![]);
     engine.create(copy(100), 1);
     engine
@@ -80,21 +84,22 @@ fn compaction_waits_for_peeks_that_were_accepted() {
 fn commits_to_other_tables_delay_no_reader() {
     const ROUNDS: i64 = 20;
     for workers in [1, 2] {
-        let mut engine = started(workers);
+        // A worker that misses a wake-up does not answer within the deadline.
+        let mut engine = started_with(ReplicaConfig {
+            workers,
+            park_max: Duration::from_secs(3600),
+            ..ReplicaConfig::default()
+        });
         engine.create_table(2, vec![]);
         let written = engine.commit(vec![(1, vec![(row(1, 1), 1)])]);
         engine.wait_for(100, written);
-        let mut waited = Duration::ZERO;
-        let mut read = |answer: Answer| {
-            let begun = Instant::now();
-            let PeekResponse::Rows(rows) = answer.recv().unwrap() else {
-                panic!("rows")
+        let read = |answer: Answer| {
+            let Ok(PeekResponse::Rows(rows)) = answer.recv() else {
+                panic!("no rows with {workers} workers")
             };
-            waited += begun.elapsed();
             assert_eq!(rows.rows, vec![(row(1, 1), 1)]);
         };
-        // Long enough for the workers to fall asleep in most rounds; without a wake-up they sleep
-        // for up to a tenth of a second.
+        // Long enough for the workers to fall asleep in most rounds.
         let doze = || std::thread::sleep(Duration::from_millis(10));
         for round in 0..ROUNDS {
             // A peek that arrives before the time that it waits for.
@@ -108,10 +113,6 @@ fn commits_to_other_tables_delay_no_reader() {
             let key = Row::pack_slice(&[Datum::Int64(1)]);
             read(engine.peek_with(|peek| peek.target.keys = Some(vec![key]), 100, 2, last));
         }
-        assert!(
-            waited < Duration::from_millis(500),
-            "{waited:?} with {workers} workers"
-        );
     }
 }
 
@@ -714,5 +715,5 @@ fn planted_bugs_are_caught() {
         ("h34", peeks_wait_for_the_command_that_they_follow),
         ("h36", lost_history_is_refused_and_the_difference_taken),
     ];
-    engine::check_planted_bugs(&bugs);
+    engine::check_planted_bugs("replica::planted_bugs_are_caught", &bugs);
 }

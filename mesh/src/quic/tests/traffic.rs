@@ -287,13 +287,15 @@ async fn a_flood_of_bulk_does_not_hold_up_the_control_lane() {
     let world = World::new(1);
     let (one, _two) = world.pair();
     let one = Arc::new(one);
+    let echoed = Arc::new(AtomicU64::new(0));
     let flood = (0..32).map(|_| {
-        let one = one.clone();
+        let (one, echoed) = (one.clone(), echoed.clone());
         tokio::spawn(async move {
             let body = Bytes::from(vec![1; 1 << 20]);
             loop {
                 let sent = message(Lane::Bulk, ECHO, body.clone());
                 one.call(NodeId(2), sent, PATIENCE).await.unwrap();
+                echoed.fetch_add(1, Relaxed);
             }
         })
     });
@@ -301,14 +303,15 @@ async fn a_flood_of_bulk_does_not_hold_up_the_control_lane() {
     // The flood has begun.
     until(|| link(&one, NodeId(2), Lane::Bulk).bytes_sent > 32 << 20).await;
     let clock = host::RealClock::new();
-    let mut pings = Vec::new();
+    let mut overtakers = Vec::new();
     for _ in 0..100 {
+        let before = echoed.load(Relaxed);
         let ping = crate::ping(&*one, &clock, NodeId(2), Lane::Control, PATIENCE);
-        pings.push(ping.await.unwrap());
+        ping.await.unwrap();
+        overtakers.push(echoed.load(Relaxed) - before);
     }
     flood.iter().for_each(|task| task.abort());
-    pings.sort();
-    // If pings queued behind the flood, they would wait for 32 MiB in each direction. They may wait
-    // for the processor only.
-    assert!(pings[50] < Duration::from_millis(300), "{pings:?}");
+    overtakers.sort();
+    // A ping that queued behind the flood would be answered after its 32 calls.
+    assert!(overtakers[50] < 8, "{overtakers:?}");
 }
