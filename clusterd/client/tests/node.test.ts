@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { createHmac } from "node:crypto";
 import { after, before, test, type TestContext } from "node:test";
 import { connect, type Options } from "../src/index";
-import { Environment, until } from "./support/console";
+import { Environment } from "./support/environment";
+import { until } from "./support/until";
 import { shown } from "./support/shown";
 
 const SECRET = "a secret that only these tests use";

@@ -4,7 +4,7 @@ import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSyn
 import { join, resolve } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import { Environment } from "./support/console";
+import { Environment } from "./support/environment";
 
 const COMMAND_MS_MAX = 120_000;
 

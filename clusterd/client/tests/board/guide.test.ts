@@ -5,7 +5,9 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { BoardTab } from "../support/board-tab";
-import { BINARY, launch, Node, until } from "../support/console";
+import { BINARY, Node } from "../support/environment";
+import { launch } from "../support/tab";
+import { until } from "../support/until";
 
 const guide = readFileSync("../../docs/guides/team-board.md", "utf8");
 const [removal = "", ...excerpts] = Array.from(guide.matchAll(/```(?:sql|ts)\n([^]*?)```/g), ([, code = ""]) => code);

@@ -5,7 +5,10 @@ import { startIssuer } from "../../example/issuer";
 import { setUp } from "../../example/setup";
 import { startSite } from "../../example/site";
 import { BoardTab } from "../support/board-tab";
-import { Environment, freePort, launch, startNginx, until } from "../support/console";
+import { Environment, freePort } from "../support/environment";
+import { startNginx } from "../support/nginx";
+import { launch } from "../support/tab";
+import { until } from "../support/until";
 
 const PASSWORD = "of the superuser";
 /** Short, so that the pages renew their tokens during the tests. */

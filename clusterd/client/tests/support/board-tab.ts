@@ -1,5 +1,5 @@
 import type { Origins } from "../../example/config";
-import { Tab, type launch } from "./console";
+import { Tab, type launch } from "./tab";
 
 /** What a page has shown after one change of its DOM. */
 interface Frame {

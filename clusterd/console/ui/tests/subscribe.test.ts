@@ -5,10 +5,10 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { freePort, Node } from "./support/environment";
-import { startNginx } from "./support/nginx";
-import { launch } from "./support/tab";
-import { until } from "./support/until";
+import { freePort, Node } from "../../../client/tests/support/environment";
+import { startNginx } from "../../../client/tests/support/nginx";
+import { launch } from "../../../client/tests/support/tab";
+import { until } from "../../../client/tests/support/until";
 
 const GUIDE = "../../../docs/guides/live-results.md";
 

@@ -12,8 +12,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import WebSocket from "ws";
 import { groupBy, sum } from "../src/lib/values";
-import { Node } from "../tests/support/environment";
-import { launch, Tab } from "../tests/support/tab";
+import { Node } from "../../../client/tests/support/environment";
+import { launch } from "../../../client/tests/support/tab";
+import { Tab } from "../tests/support/tab";
 
 const CONSOLES = 100;
 const ROUNDS = Number(process.env.ROUNDS ?? 5);

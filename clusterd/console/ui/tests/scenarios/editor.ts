@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { environment, scenario } from "../support/scenario";
-import { until } from "../support/until";
+import { until } from "../../../../client/tests/support/until";
 
 scenario("the editor completes, sorts, saves, marks errors and remembers", async (tab) => {
   await environment.run(

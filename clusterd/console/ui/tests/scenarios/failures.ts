@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
-import type { Node } from "../support/environment";
+import type { Node } from "../../../../client/tests/support/environment";
 import { environment, scenario } from "../support/scenario";
-import { until } from "../support/until";
+import { until } from "../../../../client/tests/support/until";
 
 async function whileSilent(nodeId: number, body: (other: Node) => Promise<unknown>) {
   const silent = environment.node(({ id }) => id === nodeId);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { environment, scenario } from "../support/scenario";
-import { until } from "../support/until";
+import { until } from "../../../../client/tests/support/until";
 
 scenario("a view typed into the editor shows a commit through another node within 1 s", async (tab, context) => {
   await tab.open("sql");

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { identifier } from "../../src/lib/sql";
 import { environment, scenario } from "../support/scenario";
-import { until } from "../support/until";
+import { until } from "../../../../client/tests/support/until";
 
 scenario("each page opens by keyboard, fits 360 pixels, and shows SQL that runs", async (tab) => {
   await tab.page.setViewportSize({ width: 360, height: 740 });

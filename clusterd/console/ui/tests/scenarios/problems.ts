@@ -1,5 +1,5 @@
 import { environment, scenario } from "../support/scenario";
-import { until } from "../support/until";
+import { until } from "../../../../client/tests/support/until";
 
 const anyLag = async (condition: string) =>
   (await environment.run(`SELECT 1 FROM mz_internal.mz_object_lag WHERE lag_seconds ${condition}`)).length > 0;

@@ -1,21 +1,32 @@
 import assert from "node:assert/strict";
+import type { Server } from "node:http";
 import { after, before, test, type TestContext } from "node:test";
-import type { Browser } from "playwright-core";
-import { Environment } from "./environment";
-import { launch, Tab } from "./tab";
+import { Environment, freePort } from "../../../../client/tests/support/environment";
+import { launch } from "../../../../client/tests/support/tab";
+import { startProxy } from "../../tools/proxy";
+import { Tab } from "./tab";
 
 const LOG_LINES = 60;
 
 export const environment = new Environment();
-let browser: Browser | undefined;
+let browser: Awaited<ReturnType<typeof launch>> | undefined;
+let proxy: Server | undefined;
 
 before(async () => {
   browser = await launch();
   await environment.start();
+  if (process.env.CONSOLE_PROXY) {
+    const url = new URL(environment.url);
+    const port = await freePort();
+    proxy = await startProxy(port, Number(url.port));
+    url.port = String(port);
+    environment.url = url.href;
+  }
 });
 
 after(async () => {
   await browser?.close();
+  proxy?.close();
   environment.stop();
 });
 

@@ -6,10 +6,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pipeline } from "node:stream";
 import pg from "pg";
-import { startProxy } from "../../tools/proxy";
 import { until } from "./until";
 
-export const BINARY = process.env.CLUSTERD ?? join(import.meta.dirname, "../../../../../target/debug/clusterd");
+export const BINARY = process.env.CLUSTERD ?? join(import.meta.dirname, "../../../../target/debug/clusterd");
 const HOST = "127.0.0.1";
 
 /** Below the ports that the system hands out, so none is taken between the probe and its use. */
@@ -101,7 +100,7 @@ export class Node {
 export class Environment {
   readonly nodes: Node[] = [];
   url = "";
-  readonly folder = mkdtempSync(join(tmpdir(), "clusterd-console-"));
+  readonly folder = mkdtempSync(join(tmpdir(), "clusterd-test-"));
   private readonly servers: Server[] = [];
   private readonly clients = new Set<Socket>();
   private turn = 0;
@@ -118,7 +117,7 @@ export class Environment {
     ];
     await Promise.all(this.nodes.map((node) => node.start(this.folder, flags)));
 
-    let port = await freePort();
+    const port = await freePort();
     const balancer = createServer({ noDelay: true }, (client) => {
       this.clients.add(client);
       client.on("close", () => this.clients.delete(client));
@@ -129,11 +128,6 @@ export class Environment {
     });
     this.servers.push(balancer);
     await once(balancer.listen(port, HOST), "listening");
-    if (process.env.CONSOLE_PROXY) {
-      const balancerPort = port;
-      port = await freePort();
-      this.servers.push(await startProxy(port, balancerPort));
-    }
     this.url = `http://${HOST}:${port}/`;
   }
 
