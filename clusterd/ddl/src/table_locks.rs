@@ -10,6 +10,7 @@
 
 use crate::alter;
 use catalog::Catalog;
+use catalog_ops::rules::changed_by_rules;
 use executor::transaction::claims::relation_lock;
 use executor::transaction::locks::{has_table_locks, lock_and_wait, lock_relations};
 use planner::plans::{AlterLocking, AlterPlan, DdlPlan};
@@ -86,7 +87,7 @@ fn altered_relations(state: &State, plan: &AlterPlan, mode: LockMode) -> Vec<(Gl
     let rules = plan
         .rules
         .iter()
-        .flat_map(|rules| state.changed_by_rules(plan.id, rules));
+        .flat_map(|rules| changed_by_rules(state.catalog(), plan.id, rules));
     let losses = plan
         .drop
         .iter()
@@ -184,7 +185,7 @@ fn changed_tables(state: &State, op: &CatalogOp) -> Vec<(GlobalId, LockMode)> {
         }
         CatalogOp::RenameItem { id, .. } => (vec![*id], LockMode::AccessExclusive),
         CatalogOp::SetRules { table, rules } => (
-            Vec::from_iter(state.changed_by_rules(*table, rules)),
+            Vec::from_iter(changed_by_rules(state.catalog(), *table, rules)),
             LockMode::Exclusive,
         ),
         CatalogOp::ChangeType(ty) => {

@@ -1,68 +1,47 @@
-//! Catalog operations. If one of them is refused, the caller undoes all.
+//! Catalog operations. If one of them is refused, the caller undoes all. Those that need nothing but
+//! the catalog are in crate `catalog_ops`.
 
-use catalog::security::RelationSecurity;
 use fault_injection::Bug;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use repr::{ClusterId, Feature, GlobalId, Level, NodeId, RoleId, Row, ShardId, SqlType, Timestamp};
+use repr::{Feature, GlobalId, Level, Row, ShardId, SqlType, Timestamp};
 use table_engine::shard::ROW_OVERHEAD_BYTES;
 use table_engine::shard::{KeySpace, Shard};
 
 use super::{State, THRESHOLDS};
 use crate::command::{CatalogOp, Outcome};
-use catalog::access::{Membership, RoleDetails};
-use catalog::grants::{DefaultsOf, Grant, Grants};
-use catalog::{
-    Catalog, Cluster, ClusterDefinition, Database, Item, ItemKind, KeyConstraint, Plan, Role,
-    Schema, Sequence, Subject, Table,
+use catalog::{Catalog, Item, ItemKind, KeyConstraint, Plan, Sequence, Subject, Table};
+use catalog_ops::{Ids, Refusal, check_name_is_free};
+use catalog_ops::{
+    comments, externals, functions, items, logins, namespaces, privileges, roles, rules, temporary,
+    types,
 };
 
-/// Ids that a transaction assigns. Each must be at least the next id of the catalog before the
-/// transaction, and must be used only once.
-pub(super) struct Ids {
-    first: u64,
-    taken: BTreeSet<u64>,
-}
-
-impl Ids {
-    pub(super) fn take(&mut self, id: u64) -> Result<(), Outcome> {
-        // Object ids are OIDs: 32 bits.
-        if id < self.first || id > u64::from(u32::MAX) || !self.taken.insert(id) {
-            return Err(Outcome::CatalogMoved);
+impl From<Refusal> for Outcome {
+    fn from(refusal: Refusal) -> Outcome {
+        match refusal {
+            Refusal::CatalogMoved => Outcome::CatalogMoved,
+            Refusal::NameTaken { name } => Outcome::NameTaken { name },
+            Refusal::Invalid { reason } => Outcome::Invalid { reason },
         }
-        Ok(())
     }
 }
 
-fn invalid(reason: impl Into<String>) -> Outcome {
+pub(super) fn invalid(reason: impl Into<String>) -> Outcome {
     Outcome::Invalid {
         reason: reason.into(),
     }
 }
 
-fn free(taken: bool, name: &str) -> Result<(), Outcome> {
-    if taken {
-        Err(Outcome::NameTaken {
-            name: name.to_owned(),
-        })
-    } else {
-        Ok(())
-    }
-}
-
 impl State {
     pub(super) fn catalog_ops(&mut self, ops: &[CatalogOp], ts: Timestamp) -> Result<(), Outcome> {
-        let mut ids = Ids {
-            first: self.catalog.next_id,
-            taken: BTreeSet::new(),
-        };
+        let mut ids = Ids::after(&self.catalog);
         ops.iter()
             .try_for_each(|op| self.catalog_op(op, ts, &mut ids))?;
         if !ops.iter().any(CatalogOp::changes_catalog) {
             return Ok(());
         }
-        self.forget_comments();
+        comments::forget_comments(self.catalog_mut());
         self.drop_replacements(|_| false);
         let version = self.applied;
         let changes_rights = ops.iter().any(CatalogOp::changes_rights);
@@ -71,27 +50,8 @@ impl State {
         if changes_rights {
             Arc::make_mut(&mut catalog.grants).set_changed(version);
         }
-        catalog.next_id = ids
-            .taken
-            .last()
-            .map_or(catalog.next_id, |last| catalog.next_id.max(last + 1));
+        catalog.next_id = catalog.next_id.max(ids.next_free());
         Ok(())
-    }
-
-    /// Removes the comments and privileges on objects that no longer exist.
-    pub(super) fn forget_comments(&mut self) {
-        let catalog = &self.catalog;
-        if !catalog.grants.are_all(|subject| catalog.has(subject)) {
-            let mut grants = Grants::clone(&catalog.grants);
-            grants.retain(|subject| catalog.has(subject));
-            self.catalog_mut().grants = Arc::new(grants);
-        }
-        let catalog = &self.catalog;
-        if !catalog.comments.keys().all(|subject| catalog.has(subject)) {
-            let mut comments = BTreeMap::clone(&catalog.comments);
-            comments.retain(|subject, _| catalog.has(subject));
-            self.catalog_mut().comments = Arc::new(comments);
-        }
     }
 
     pub(crate) fn raise_level(&mut self, level: Level) {
@@ -109,441 +69,133 @@ impl State {
 
     fn catalog_op(&mut self, op: &CatalogOp, ts: Timestamp, ids: &mut Ids) -> Result<(), Outcome> {
         match op {
-            CatalogOp::CreateDatabase(database) => self.create_database(database, ids),
-            CatalogOp::CreateSchema(schema) => self.create_schema(schema, ids),
-            CatalogOp::CreateRole(role) => self.create_role(role, ids),
-            CatalogOp::CreateCluster(cluster) => self.create_cluster(cluster, ids),
-            CatalogOp::CreateItem(item) => self.create_item(item, ts, ids),
-            CatalogOp::UpdateItem(item) => self.update_item(item, ts),
-            CatalogOp::DropItems(list) => self.drop_items(list),
-            CatalogOp::DropSchema(id) => {
-                let has_types = self.catalog.types.iter().any(|ty| ty.schema == *id);
-                let has_secrets = self.catalog.externals.iter().any(|s| s.schema == *id);
-                if has_types
-                    || has_secrets
-                    || self.catalog.functions.iter().any(|f| f.schema == *id)
-                    || self.catalog.items.values().any(|item| item.schema == *id)
-                {
-                    return Err(invalid(format!("{id} is not empty")));
-                }
-                let schemas = &mut self.catalog_mut().schemas;
-                let gone = schemas.remove(id).ok_or(Outcome::CatalogMoved)?;
-                if gone.is_temporary() {
-                    self.temporary_mut().forget_schema(*id);
-                }
-                Ok(())
+            CatalogOp::CreateDatabase(database) => {
+                namespaces::create_database(self.catalog_mut(), database, ids)?
             }
-            CatalogOp::RenameItem { id, name } => self.rename_item(*id, name),
-            CatalogOp::UpdateCluster(cluster) => self.update_cluster(cluster),
-            CatalogOp::DropCluster(id) => {
-                if self
-                    .catalog
-                    .items
-                    .values()
-                    .any(|item| item.cluster() == Some(*id))
-                {
-                    return Err(invalid(format!("{id} is in use")));
-                }
-                let catalog = self.catalog_mut();
-                let gone = catalog.clusters.remove(id);
-                gone.ok_or(Outcome::CatalogMoved)?;
-                self.members.forget_cluster(&self.catalog, *id);
-                Ok(())
+            CatalogOp::UpdateDatabase(database) => {
+                namespaces::update_database(self.catalog_mut(), database)?
             }
-            CatalogOp::KeepReplicas(id) => self.keep_replicas(*id),
-            CatalogOp::SizeByNodes(id) => {
-                self.members.size_by_nodes(*id);
-                Ok(())
+            CatalogOp::DropDatabase(id) => namespaces::drop_database(self.catalog_mut(), *id)?,
+            CatalogOp::CreateSchema(schema) => {
+                namespaces::create_schema(self.catalog_mut(), schema, ids)?
             }
-            CatalogOp::WantReplans { items, examined } => self.want_replans(items, *examined),
+            CatalogOp::UpdateSchema(schema) => {
+                namespaces::update_schema(self.catalog_mut(), schema)?
+            }
+            CatalogOp::DropSchema(id) => namespaces::drop_schema(self.catalog_mut(), *id)?,
+            CatalogOp::CreateTemporarySchema { schema, session } => {
+                temporary::create_temporary_schema(self.catalog_mut(), schema, *session, ids)?
+            }
+
+            CatalogOp::CreateItem(item) => self.create_item(item, ts, ids)?,
+            CatalogOp::UpdateItem(item) => self.update_item(item, ts)?,
+            CatalogOp::ChangeTable { item, added, fills } => {
+                self.change_table(item, added, fills.then_some(ts), ts, ids)?
+            }
+            CatalogOp::RenameItem { id, name } => {
+                items::rename_item(self.catalog_mut(), *id, name)?
+            }
+            CatalogOp::DropItems(list) => self.drop_items(list)?,
+            CatalogOp::SetRules { table, rules } => {
+                rules::set_rules(self.catalog_mut(), *table, rules, ids)?
+            }
+            CatalogOp::Retain { item, for_us } => self.retain(*item, *for_us)?,
+            CatalogOp::OnCommit { table, action } => {
+                temporary::set_on_commit(self.catalog_mut(), *table, *action)?
+            }
+            CatalogOp::SetSequence { sequence, to } => self.set_sequence(*sequence, *to)?,
+            CatalogOp::Comment { on, text } => {
+                comments::set_comment(self.catalog_mut(), on, text.as_ref())?
+            }
+
+            CatalogOp::WantReplans { items, examined } => self.want_replans(items, *examined)?,
             CatalogOp::BeginReplan { item, next } => {
                 ids.take(next.dataflow.0)?;
-                self.begin_replan(*item, next, ts)
+                self.begin_replan(*item, next, ts)?;
             }
-            CatalogOp::EndReplan { item, takes_over } => self.end_replan(*item, *takes_over, ts),
-            CatalogOp::ForgetDataflow(id) => self.forget_dataflow(*id),
+            CatalogOp::EndReplan { item, takes_over } => self.end_replan(*item, *takes_over, ts)?,
+            CatalogOp::ForgetDataflow(id) => self.forget_dataflow(*id)?,
             CatalogOp::BeginReplacement {
                 session,
                 replacement,
-            } => self.begin_replacement(*session, replacement, ts, ids),
+            } => self.begin_replacement(*session, replacement, ts, ids)?,
             CatalogOp::EndReplacement {
                 session,
                 statement,
                 takes_over,
-            } => self.end_replacement(*session, *statement, *takes_over, ts),
-            CatalogOp::ChangeTable { item, added, fills } => {
-                let filled = fills.then_some(ts);
-                self.change_table(item, added, filled, ts, ids)
-            }
-            CatalogOp::UpdateSchema(schema) => self.update_schema(schema),
-            CatalogOp::UpdateDatabase(database) => self.update_database(database),
-            CatalogOp::SetRules { table, rules } => self.set_rules(*table, rules, ids),
-            CatalogOp::Comment { on, text } => {
-                if !self.catalog.has(on) {
-                    return Err(Outcome::CatalogMoved);
-                }
-                let comments = Arc::make_mut(&mut self.catalog_mut().comments);
-                match text {
-                    Some(text) => comments.insert(*on, text.clone()),
-                    None => comments.remove(on),
-                };
-                Ok(())
-            }
-            CatalogOp::CreateTemporarySchema { schema, session } => {
-                self.create_temporary_schema(schema, *session, ids)
-            }
-            CatalogOp::OnCommit { table, action } => self.set_on_commit(*table, *action),
-            CatalogOp::SetSize { cluster, size } => self.set_size(*cluster, size.as_ref()),
+            } => self.end_replacement(*session, *statement, *takes_over, ts)?,
+
+            CatalogOp::CreateCluster(cluster) => self.create_cluster(cluster, ids)?,
+            CatalogOp::UpdateCluster(cluster) => self.update_cluster(cluster)?,
+            CatalogOp::DropCluster(id) => self.drop_cluster(*id)?,
+            CatalogOp::KeepReplicas(id) => self.keep_replicas(*id)?,
+            CatalogOp::SizeByNodes(id) => self.members.size_by_nodes(*id),
+            CatalogOp::SetSize { cluster, size } => self.set_size(*cluster, size.as_ref())?,
             CatalogOp::SetProcesses { cluster, processes } => {
-                self.set_processes(*cluster, *processes)
+                self.set_processes(*cluster, *processes)?
             }
-            CatalogOp::AllowNodes { cluster, nodes } => self.allow_nodes(*cluster, nodes),
-            CatalogOp::SetSequence { sequence, to } => self.set_sequence(*sequence, *to),
-            // The transaction does these when the catalog is as it wants.
-            CatalogOp::Lock(_) | CatalogOp::Unlock(_) | CatalogOp::Notify(_) => Ok(()),
-            CatalogOp::CreateType(ty) => self.create_type(ty, ids),
-            CatalogOp::ChangeType(ty) => self.change_type(ty, ids),
-            CatalogOp::DropTypes(list) => self.drop_types(list),
-            CatalogOp::PutFunction(function) => self.put_function(function, ids),
-            CatalogOp::DropFunctions(list) => self.drop_functions(list),
-            CatalogOp::PutExternal(external) => self.put_external(external, ids),
-            CatalogOp::DropExternals(list) => self.drop_externals(list),
-            CatalogOp::DropRole(id) => {
-                let owns = self.catalog.items.values().any(|item| item.owner == *id)
-                    || self.catalog.types.iter().any(|ty| ty.owner == *id)
-                    || self.catalog.functions.iter().any(|f| f.owner == *id)
-                    || self.catalog.externals.iter().any(|s| s.owner == *id);
-                let has_policy = self
-                    .catalog
-                    .policies()
-                    .any(|(_, policy)| policy.roles.contains(id));
-                if has_policy || self.catalog.grants.names(*id) {
-                    return Err(invalid(format!("{id} has privileges")));
-                }
-                if owns
-                    || self
-                        .catalog
-                        .schemas
-                        .values()
-                        .any(|schema| schema.owner == *id)
-                {
-                    return Err(invalid(format!("{id} owns objects")));
-                }
-                let catalog = self.catalog_mut();
-                catalog.roles.remove(id).ok_or(Outcome::CatalogMoved)?;
-                Arc::make_mut(&mut catalog.access).forget(*id);
-                Arc::make_mut(&mut catalog.settings).forget_role(*id);
-                Arc::make_mut(&mut catalog.logins).forget_role(*id);
-                Ok(())
+            CatalogOp::AllowNodes { cluster, nodes } => self.allow_nodes(*cluster, nodes)?,
+
+            CatalogOp::CreateType(ty) => types::create_type(self.catalog_mut(), ty, ids)?,
+            CatalogOp::ChangeType(ty) => types::change_type(self.catalog_mut(), ty, ids)?,
+            CatalogOp::DropTypes(list) => types::drop_types(self.catalog_mut(), list)?,
+            CatalogOp::PutFunction(function) => {
+                functions::put_function(self.catalog_mut(), function, ids)?
             }
-            CatalogOp::SetRole { role, details } => self.set_role(role, details),
-            CatalogOp::SetLoginRule { number, rule } => self.set_login_rule(*number, rule.clone()),
+            CatalogOp::DropFunctions(list) => functions::drop_functions(self.catalog_mut(), list)?,
+            CatalogOp::PutExternal(external) => {
+                externals::put_external(self.catalog_mut(), external, ids)?
+            }
+            CatalogOp::DropExternals(list) => externals::drop_externals(self.catalog_mut(), list)?,
+
+            CatalogOp::CreateRole(role) => roles::create_role(self.catalog_mut(), role, ids)?,
+            CatalogOp::SetRole { role, details } => {
+                roles::set_role(self.catalog_mut(), role, details)?
+            }
+            CatalogOp::DropRole(id) => roles::drop_role(self.catalog_mut(), *id)?,
+            CatalogOp::SetMembership { member, of, terms } => {
+                roles::set_membership(self.catalog_mut(), *member, *of, *terms)?
+            }
+            CatalogOp::SetSettings { of, values } => {
+                roles::set_settings(self.catalog_mut(), of, values)?
+            }
+            CatalogOp::SetLoginRule { number, rule } => {
+                logins::set_login_rule(self.catalog_mut(), *number, rule.clone())?
+            }
             CatalogOp::SetAccessToken { hash, token } => {
-                self.set_access_token(hash, token.as_ref())
+                logins::set_access_token(self.catalog_mut(), hash, token.as_ref())?
             }
             CatalogOp::AllowConnections { database, allowed } => {
-                self.allow_connections(*database, *allowed)
+                logins::allow_connections(self.catalog_mut(), *database, *allowed)?
             }
-            CatalogOp::Retain { item, for_us } => self.retain(*item, *for_us),
+            CatalogOp::SetOwner { on, owner } => {
+                privileges::set_owner(self.catalog_mut(), *on, *owner)?
+            }
+            CatalogOp::SetGrants { on, grants } => {
+                privileges::set_grants(self.catalog_mut(), *on, grants)?
+            }
+            CatalogOp::SetDefaultGrants { of, grants } => {
+                privileges::set_default_grants(self.catalog_mut(), *of, grants.as_deref())?
+            }
             CatalogOp::SetSecurity { relation, security } => {
-                self.set_security(*relation, security, ids)
-            }
-            CatalogOp::SetGrants { on, grants } => self.set_grants(*on, grants),
-            CatalogOp::SetSettings { of, values } => {
-                let catalog = self.catalog_mut();
-                let has_database = |id| catalog.databases.contains_key(&id);
-                let has_role = |id| catalog.roles.contains_key(&id);
-                if !of.database.is_none_or(has_database) || !of.role.is_none_or(has_role) {
-                    return Err(Outcome::CatalogMoved);
-                }
-                Arc::make_mut(&mut catalog.settings).set(*of, values.clone());
-                Ok(())
+                privileges::set_security(self.catalog_mut(), *relation, security, ids)?
             }
             CatalogOp::Audit(events) => {
-                let events = events.iter().cloned();
-                events.for_each(|event| self.audit.add(ts, event));
-                Ok(())
-            }
-            CatalogOp::SetOwner { on, owner } => self.set_owner(*on, *owner),
-            CatalogOp::SetDefaultGrants { of, grants } => {
-                self.set_default_grants(*of, grants.as_deref())
-            }
-            CatalogOp::SetMembership { member, of, terms } => {
-                self.set_membership(*member, *of, *terms)
-            }
-            CatalogOp::DropDatabase(id) => {
-                if self
-                    .catalog
-                    .schemas
-                    .values()
-                    .any(|schema| schema.database == *id)
-                {
-                    return Err(invalid(format!("{id} is not empty")));
+                for event in events {
+                    self.audit.add(ts, event.clone());
                 }
-                let catalog = self.catalog_mut();
-                Arc::make_mut(&mut catalog.settings).forget_database(*id);
-                Arc::make_mut(&mut catalog.logins).forget_database(*id);
-                let gone = catalog.databases.remove(id);
-                gone.map(drop).ok_or(Outcome::CatalogMoved)
             }
-        }
-    }
 
-    fn create_database(&mut self, database: &Database, ids: &mut Ids) -> Result<(), Outcome> {
-        ids.take(database.id.0)?;
-        free(
-            self.catalog.database_by_name(&database.name).is_some(),
-            &database.name,
-        )?;
-        self.catalog_mut()
-            .databases
-            .insert(database.id, Arc::new(database.clone()));
-        Ok(())
-    }
-
-    pub(super) fn create_schema(&mut self, schema: &Schema, ids: &mut Ids) -> Result<(), Outcome> {
-        ids.take(schema.id.0)?;
-        free(
-            self.catalog
-                .schema_by_name(schema.database, &schema.name)
-                .is_some(),
-            &schema.name,
-        )?;
-        if !self.catalog.databases.contains_key(&schema.database)
-            || !self.catalog.can_own(schema.owner)
-        {
-            return Err(Outcome::CatalogMoved);
+            // The transaction does these when the catalog is as it wants.
+            CatalogOp::Lock(_) | CatalogOp::Unlock(_) | CatalogOp::Notify(_) => {}
         }
-        self.catalog_mut()
-            .schemas
-            .insert(schema.id, Arc::new(schema.clone()));
-        Ok(())
-    }
-
-    fn update_schema(&mut self, schema: &Schema) -> Result<(), Outcome> {
-        let schemas = &self.catalog.schemas;
-        let old = schemas.get(&schema.id).ok_or(Outcome::CatalogMoved)?;
-        if old.database != schema.database || !self.catalog.can_own(schema.owner) {
-            return Err(Outcome::CatalogMoved);
-        }
-        if old.name != schema.name {
-            let taken = self.catalog.schema_by_name(schema.database, &schema.name);
-            free(taken.is_some(), &schema.name)?;
-        }
-        let old_owner = old.owner;
-        let schemas = &mut self.catalog_mut().schemas;
-        schemas.insert(schema.id, Arc::new(schema.clone()));
-        self.change_owner(Subject::Schema(schema.id), old_owner, schema.owner);
-        Ok(())
-    }
-
-    fn update_database(&mut self, database: &Database) -> Result<(), Outcome> {
-        let databases = &self.catalog.databases;
-        let old = databases.get(&database.id).ok_or(Outcome::CatalogMoved)?;
-        if old.name != database.name {
-            let taken = self.catalog.database_by_name(&database.name);
-            free(taken.is_some(), &database.name)?;
-        }
-        let databases = &mut self.catalog_mut().databases;
-        databases.insert(database.id, Arc::new(database.clone()));
-        Ok(())
-    }
-
-    fn create_role(&mut self, role: &Role, ids: &mut Ids) -> Result<(), Outcome> {
-        ids.take(role.id.0)?;
-        free(self.catalog.role_by_name(&role.name).is_some(), &role.name)?;
-        self.catalog_mut()
-            .roles
-            .insert(role.id, Arc::new(role.clone()));
-        Ok(())
-    }
-
-    fn set_role(&mut self, role: &Role, details: &Arc<RoleDetails>) -> Result<(), Outcome> {
-        let old = self.catalog.roles.get(&role.id);
-        if old.ok_or(Outcome::CatalogMoved)?.name != role.name {
-            free(self.catalog.role_by_name(&role.name).is_some(), &role.name)?;
-        }
-        let catalog = self.catalog_mut();
-        catalog.roles.insert(role.id, Arc::new(role.clone()));
-        Arc::make_mut(&mut catalog.access).set(role.id, Arc::clone(details));
-        if details.password.is_some() {
-            self.logins_mut().had_password = true;
-        }
-        Ok(())
-    }
-
-    fn are_roles(&self, grants: &[Grant]) -> bool {
-        let mut roles = grants.iter().flat_map(|grant| [Some(grant.by), grant.to]);
-        roles.all(|role| role.is_none_or(|role| self.catalog.role(role).is_some()))
-    }
-
-    fn set_grants(&mut self, on: Subject, grants: &[Grant]) -> Result<(), Outcome> {
-        if !self.catalog.has(&on) || !self.are_roles(grants) {
-            return Err(Outcome::CatalogMoved);
-        }
-        let all = Arc::make_mut(&mut self.catalog_mut().grants);
-        all.set(on, grants.to_vec());
-        Ok(())
-    }
-
-    fn set_security(
-        &mut self,
-        relation: GlobalId,
-        security: &RelationSecurity,
-        ids: &mut Ids,
-    ) -> Result<(), Outcome> {
-        let catalog = &self.catalog;
-        let mut roles = security.policies.iter().flat_map(|policy| &policy.roles);
-        if catalog.item(relation).is_none() || roles.any(|role| catalog.role(*role).is_none()) {
-            return Err(Outcome::CatalogMoved);
-        }
-        let old = &catalog.security_of(relation).policies;
-        for policy in &security.policies {
-            if old.iter().all(|old| old.id != policy.id) {
-                ids.take(policy.id.0)?;
-            }
-        }
-        self.catalog_mut().set_security(relation, security);
-        Ok(())
-    }
-
-    fn set_owner(&mut self, on: Subject, owner: RoleId) -> Result<(), Outcome> {
-        let old = self.catalog.owner_of(&on).ok_or(Outcome::CatalogMoved)?;
-        if !matches!(on, Subject::Database(_) | Subject::Cluster(_)) {
-            return Err(invalid("its owner is part of the object"));
-        }
-        if !self.catalog.has(&on) || !self.catalog.can_own(owner) {
-            return Err(Outcome::CatalogMoved);
-        }
-        self.change_owner(on, old, owner);
-        Arc::make_mut(&mut self.catalog_mut().grants).set_owner(on, owner);
-        Ok(())
-    }
-
-    fn set_default_grants(
-        &mut self,
-        of: DefaultsOf,
-        grants: Option<&[Grant]>,
-    ) -> Result<(), Outcome> {
-        let catalog = &self.catalog;
-        let has_schema = of.schema.is_none_or(|id| catalog.schemas.contains_key(&id));
-        let has_creator = catalog.can_own(of.creator);
-        if !has_schema || !has_creator || !self.are_roles(grants.unwrap_or_default()) {
-            return Err(Outcome::CatalogMoved);
-        }
-        let all = Arc::make_mut(&mut self.catalog_mut().grants);
-        all.set_defaults(of, grants.map(<[Grant]>::to_vec));
-        Ok(())
-    }
-
-    /// The privileges of an object's old owner go to the new one.
-    pub(super) fn change_owner(&mut self, on: Subject, old: RoleId, new: RoleId) {
-        if old != new && self.catalog.grants.get(&on).is_some() {
-            Arc::make_mut(&mut self.catalog_mut().grants).change_owner(&on, old, new);
-        }
-    }
-
-    fn set_membership(
-        &mut self,
-        member: RoleId,
-        of: RoleId,
-        terms: Option<Membership>,
-    ) -> Result<(), Outcome> {
-        if !self.catalog.can_own(member) || self.catalog.role(of).is_none() {
-            return Err(Outcome::CatalogMoved);
-        }
-        if terms.is_some() && self.catalog.access.roles_of(of).contains(&member) {
-            return Err(invalid(format!("{of} is a member of {member}")));
-        }
-        let access = Arc::make_mut(&mut self.catalog_mut().access);
-        access.set_membership(member, of, terms);
-        Ok(())
-    }
-
-    fn create_cluster(
-        &mut self,
-        cluster: &ClusterDefinition,
-        ids: &mut Ids,
-    ) -> Result<(), Outcome> {
-        ids.take(cluster.id.0)?;
-        free(
-            self.catalog.cluster_by_name(&cluster.name).is_some(),
-            &cluster.name,
-        )?;
-        cluster
-            .replicas
-            .iter()
-            .try_for_each(|replica| ids.take(replica.0))?;
-        self.catalog_mut()
-            .clusters
-            .insert(cluster.id, Arc::new(Cluster::new(cluster.clone())));
-        Ok(())
-    }
-
-    fn update_cluster(&mut self, cluster: &ClusterDefinition) -> Result<(), Outcome> {
-        let old = self
-            .catalog
-            .clusters
-            .get(&cluster.id)
-            .ok_or(Outcome::CatalogMoved)?;
-        if cluster.incarnation < old.incarnation {
-            return Err(invalid(format!(
-                "the incarnation of {} goes back",
-                cluster.id
-            )));
-        }
-        if cluster.name != old.name {
-            free(
-                self.catalog.cluster_by_name(&cluster.name).is_some(),
-                &cluster.name,
-            )?;
-        }
-        let elsewhere = self
-            .catalog
-            .clusters
-            .values()
-            .filter(|other| other.id != cluster.id);
-        if elsewhere
-            .flat_map(|other| &other.replicas)
-            .any(|replica| cluster.replicas.contains(replica))
-        {
-            return Err(Outcome::CatalogMoved);
-        }
-        let workers = old.workers;
-        let updated = old.with_definition(cluster.clone());
-        let next_replica = cluster
-            .replicas
-            .iter()
-            .map(|replica| replica.0 + 1)
-            .max()
-            .unwrap_or(0);
-        let catalog = self.catalog_mut();
-        catalog.next_id = catalog.next_id.max(next_replica);
-        catalog.clusters.insert(cluster.id, Arc::new(updated));
-        self.holds
-            .raise_incarnation(cluster.id, cluster.incarnation);
-        self.members
-            .release_replicas(&self.catalog, cluster.id, workers);
-        self.members.forget_ended_services(&self.catalog);
-        Ok(())
-    }
-
-    /// Refused if one of the nodes was removed since planning.
-    fn allow_nodes(&mut self, id: ClusterId, nodes: &BTreeSet<NodeId>) -> Result<(), Outcome> {
-        let there = nodes
-            .iter()
-            .all(|node| self.members.present_node(*node).is_ok());
-        if !there {
-            return Err(Outcome::CatalogMoved);
-        }
-        self.cluster_mut(id)?.allowed_nodes.clone_from(nodes);
         Ok(())
     }
 
     fn create_item(&mut self, item: &Item, ts: Timestamp, ids: &mut Ids) -> Result<(), Outcome> {
         ids.take(item.id.0)?;
         self.check_references(item)?;
-        free(
+        check_name_is_free(
             self.catalog.item_by_name(item.schema, &item.name).is_some(),
             &item.name,
         )?;
@@ -584,7 +236,7 @@ impl State {
                 let read = catalog.items.get(id);
                 id.is_system()
                     || catalog.externals.get(*id).is_some()
-                    || read.is_some_and(|read| self.outlives(read, item))
+                    || read.is_some_and(|read| temporary::outlives(&self.catalog, read, item))
             })
             && item
                 .cluster()
@@ -740,7 +392,7 @@ impl State {
 
     fn replace_item(&mut self, old: Arc<Item>, item: &Item, ts: Timestamp) -> Result<(), Outcome> {
         if (item.schema, &item.name) != (old.schema, &old.name) {
-            free(
+            check_name_is_free(
                 self.catalog.item_by_name(item.schema, &item.name).is_some(),
                 &item.name,
             )?;
@@ -763,7 +415,12 @@ impl State {
             super::sinks::note_update(before, sink, ts, self.catalog.level);
         }
         item.version = old.version + 1;
-        self.change_owner(Subject::Item(item.id), old.owner, item.owner);
+        privileges::change_owner(
+            self.catalog_mut(),
+            Subject::Item(item.id),
+            old.owner,
+            item.owner,
+        );
         let catalog = self.catalog_mut();
         catalog.names.remove(&(old.schema, old.name.clone()));
         catalog
@@ -783,7 +440,7 @@ impl State {
         if list.iter().any(is_used) {
             return Err(Outcome::CatalogMoved);
         }
-        self.forget_rules_of(list)?;
+        rules::forget_rules_of(self.catalog_mut(), list)?;
         self.forget_storage_of(list, dropped);
         Ok(())
     }
@@ -810,25 +467,8 @@ impl State {
         self.forget_replans_of(&dropped);
         self.holds.release_unneeded_of(&self.catalog, &dropped);
         if !self.catalog.temporary.is_empty() {
-            self.temporary_mut().forget_tables(list);
+            temporary::temporary_mut(self.catalog_mut()).forget_tables(list);
         }
-    }
-
-    fn rename_item(&mut self, id: GlobalId, name: &str) -> Result<(), Outcome> {
-        let old = self
-            .catalog
-            .item(id)
-            .cloned()
-            .ok_or(Outcome::CatalogMoved)?;
-        free(self.catalog.item_by_name(old.schema, name).is_some(), name)?;
-        let mut item = Item::clone(&old);
-        item.name = name.to_owned();
-        item.version += 1;
-        let catalog = self.catalog_mut();
-        catalog.names.remove(&(old.schema, old.name.clone()));
-        catalog.names.insert((item.schema, item.name.clone()), id);
-        catalog.items.put(Arc::new(item));
-        Ok(())
     }
 }
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use catalog_ops::Ids;
 use repr::{GlobalId, Timestamp};
 
 use super::State;
-use super::ddl::Ids;
 use crate::command::Outcome;
 use catalog::Catalog;
 use catalog::replacement::{Replacement, Replacements};
