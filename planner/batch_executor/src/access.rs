@@ -17,7 +17,7 @@ use super::expressions::{as_call, conditions, peeled, reads_only};
 use super::pipeline::{Pipeline, Source};
 use super::relations::{Index, IndexKind, Next, OpenIndex, OpenedIndex, RowSink, Search};
 use super::spans::{OuterRow, Span, SpanFinder, Spans, implies};
-use super::{PathChoice, Query};
+use super::{AccessPlanner, PathChoice, Query};
 use plan::mfp::{Mfp, MfpPlan, MfpScratch};
 use plan::mir::{Id, Mir};
 use plan::scalar::ScalarExpr;
@@ -261,7 +261,7 @@ pub(super) fn is_usable(index: &Index, conditions: &[ScalarExpr], types: &[Colum
 impl<'q> Query<'q> {
     /// The rows of a stored relation after a block.
     pub fn read(&mut self, stored: Stored<'q>, block: Mfp) -> Result<Pipeline<'q>, SqlError> {
-        let access = self.access(stored, &conditions(&block))?;
+        let access = self.planner.access(stored, &conditions(&block))?;
         self.read_by(stored, access, block)
     }
 
@@ -292,7 +292,9 @@ impl<'q> Query<'q> {
             Path::Scan | Path::Remote(_) => Source::Relation(id),
         })
     }
+}
 
+impl<'q> AccessPlanner<'q> {
     /// The cheapest way to the rows that satisfy the conditions.
     pub fn access(
         &self,

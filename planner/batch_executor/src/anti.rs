@@ -11,7 +11,7 @@ use super::side::is_lookup_key;
 use super::sideways::{KEYS_MAX, KeyPair};
 use super::spill::join::JoinKind;
 use super::spill::spool::Materialized;
-use super::{IndexKind, OpenIndex, OpenedIndex, PathChoice, Query, Span};
+use super::{AccessPlanner, IndexKind, OpenIndex, OpenedIndex, PathChoice, Query, Span};
 use plan::mfp::{Mfp, MfpPlan};
 use plan::mir::Mir;
 use plan::scalar::ScalarExpr;
@@ -175,7 +175,7 @@ impl<'q> Query<'q> {
             then,
         } = of;
         let width = key.len();
-        let indexed = self.indexed(by, &key)?;
+        let indexed = self.planner.indexed(by, &key)?;
         let key = match &indexed {
             Some(indexed) => indexed.order.iter().map(|at| key[*at].clone()).collect(),
             None => key,
@@ -188,8 +188,8 @@ impl<'q> Query<'q> {
         let own: Vec<_> = own.map(|(e, like)| canonical(e, like)).collect();
         let other: Vec<_> = other.iter().map(|e| canonical(e.clone(), e)).collect();
 
-        let (only, then) = only.below(self.at_this_time(then));
-        let (only, block) = only.below(self.at_this_time(block));
+        let (only, then) = only.below(self.planner.at_this_time(then));
+        let (only, block) = only.below(self.planner.at_this_time(block));
         let arity = block.output_arity();
         let outputs = (arity..arity + width).chain(0..arity);
         let keyed = block.map(own.iter().cloned()).project(outputs);
@@ -204,7 +204,7 @@ impl<'q> Query<'q> {
             Some(step) => input.steps.push(step),
             None => {
                 let mut keys = Restriction::NONE;
-                if self.source_rows(&input)? <= KEYS_MAX as u64 && self.working.is_none() {
+                if self.planner.source_rows(&input)? <= KEYS_MAX as u64 && self.working.is_none() {
                     let rows = self.gathered(input)?;
                     if let Materialized::Memory(rows) = &rows
                         && rows.rows.len() <= KEYS_MAX
@@ -218,7 +218,7 @@ impl<'q> Query<'q> {
                     input = rows.into_pipeline();
                 }
                 let (by_block, by_base) = Mfp::extract_from(by);
-                let (keys, by_block) = keys.below(self.at_this_time(by_block));
+                let (keys, by_block) = keys.below(self.planner.at_this_time(by_block));
                 let arity = by_block.output_arity();
                 let by_block = by_block.map(other).project(arity..arity + width);
                 let by = self.build_over(by_base, &keys, by_block)?;
@@ -248,14 +248,14 @@ impl<'q> Query<'q> {
         };
         let (size, row_cost) = (relations.size(id)?, WORTH * relations.random_cost(id));
         if self.env.paths != PathChoice::Indexes
-            && (self.source_rows(input)?.saturating_mul(row_cost) > size
+            && (self.planner.source_rows(input)?.saturating_mul(row_cost) > size
                 || !has_one_match
                     && !block.predicates.is_empty()
                     && self.lookup_cost(input, key, &*from)? > size)
         {
             return Ok(None);
         }
-        let found = self.at_this_time(block).project([]);
+        let found = self.planner.at_this_time(block).project([]);
         from.select_columns(&|| found.demand());
         let found = MfpPlan::with_ctx(found, self.env.ctx.clone());
         Ok(Some(Step::IndexAntiJoin { key, from, found }))
@@ -282,7 +282,9 @@ impl<'q> Query<'q> {
         *input = gathered.into_pipeline();
         Ok(cost)
     }
+}
 
+impl<'q> AccessPlanner<'q> {
     /// The index of a relation whose first parts are those of the key.
     fn indexed(
         &self,

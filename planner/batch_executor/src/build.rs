@@ -5,7 +5,7 @@ use super::anti::unarranged;
 use super::pipeline::{Pipeline, RowBuffer, Source, Step};
 use super::recursive::partition::is_partitioned_by;
 use super::restriction::{Restriction, passes_through};
-use super::{Query, anti, in_list};
+use super::{AccessPlanner, Query, anti, in_list};
 use plan::mfp::{Mfp, MfpPlan};
 use plan::mir::{Id, Mir, RecursionKind};
 use plan::scalar::EvalCtx;
@@ -79,7 +79,7 @@ impl<'q> Query<'q> {
             | Mir::Filter { .. }
             | Mir::Project { .. } => {
                 let (block, base) = Mfp::extract_from(plan);
-                self.build_block(base, self.at_this_time(block), only)
+                self.build_block(base, self.planner.at_this_time(block), only)
             }
             Mir::FlatMap {
                 input, func, args, ..
@@ -104,7 +104,7 @@ impl<'q> Query<'q> {
                 limit,
                 offset,
             } => {
-                let rows = self.first_or_all(input, self.top_k_demand(plan), only)?;
+                let rows = self.first_or_all(input, self.planner.top_k_demand(plan), only)?;
                 let rows = self.ensure_consolidated(rows)?;
                 let (types, limit) = (input.types(), limit.as_ref());
                 self.top(&rows, &types, group_key, order_key, limit, *offset)
@@ -218,15 +218,6 @@ impl<'q> Query<'q> {
         input
     }
 
-    /// The block with `mz_now()` replaced by the time of the read, and what depends on no row
-    /// computed.
-    pub fn at_this_time(&self, mut mfp: Mfp) -> Mfp {
-        if let Some(time) = self.env.time {
-            mfp.fix_time(time);
-        }
-        with_constants_folded(mfp, self.env.ctx)
-    }
-
     fn union(&mut self, inputs: &'q [Mir], only: &Restriction) -> Result<Pipeline<'q>, SqlError> {
         let (unmatched, others) = anti::unmatched(inputs);
         let (mut unmatched, mut others) = (unmatched.into_iter(), others.into_iter());
@@ -261,6 +252,17 @@ impl<'q> Query<'q> {
         } else {
             Ok(input)
         }
+    }
+}
+
+impl<'q> AccessPlanner<'q> {
+    /// The block with `mz_now()` replaced by the time of the read, and what depends on no row
+    /// computed.
+    pub fn at_this_time(&self, mut mfp: Mfp) -> Mfp {
+        if let Some(time) = self.env.time {
+            mfp.fix_time(time);
+        }
+        with_constants_folded(mfp, self.env.ctx)
     }
 }
 

@@ -9,8 +9,7 @@ use super::expressions::conditions;
 use super::first::FirstRows;
 use super::group::GroupInput;
 use super::profile::ReadPath;
-use super::work::Work;
-use super::{Env, Query};
+use super::{AccessPlanner, Env};
 use plan::mfp::Mfp;
 use plan::mir::Mir;
 use repr::SqlError;
@@ -21,8 +20,8 @@ use repr::SqlError;
 /// If a relation cannot be read.
 pub fn estimate(plan: &Mir, env: &Env<'_>) -> Result<Vec<(ReadPath, u64)>, SqlError> {
     plan::guarded(|| {
-        let (work, mut paths) = (Work::new(u64::MAX), vec![]);
-        Query::new(env, &work, false).estimate_paths(plan, &mut paths)?;
+        let mut paths = vec![];
+        AccessPlanner { env }.estimate_paths(plan, &mut paths)?;
         Ok(paths)
     })
 }
@@ -38,7 +37,7 @@ impl Access<'_> {
     }
 }
 
-impl<'q> Query<'q> {
+impl<'q> AccessPlanner<'q> {
     fn estimate_paths(
         &self,
         plan: &'q Mir,

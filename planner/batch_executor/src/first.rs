@@ -16,7 +16,7 @@ use super::ordered::{OrderedAccess, is_fixed};
 use super::pipeline::Pipeline;
 use super::restriction::Restriction;
 use super::spill::spool::Spool;
-use super::{Next, PathChoice, Query};
+use super::{AccessPlanner, Next, PathChoice, Query};
 use plan::mfp::{Mfp, MfpPlan, MfpScratch};
 use plan::mir::{ColumnOrder, Mir};
 use plan::scalar::ScalarExpr;
@@ -134,10 +134,13 @@ impl<'q> Query<'q> {
         first: &FirstRows,
     ) -> Result<Option<Pipeline<'q>>, SqlError> {
         let conditions = conditions(&block);
-        let unordered = self.access(stored, &conditions)?;
+        let unordered = self.planner.access(stored, &conditions)?;
         let over_relation = first.over_relation(&block, &conditions);
         let mut ordered = match &over_relation {
-            Some(first) => self.ordered_if_cheaper(stored, &conditions, first, &unordered)?,
+            Some(first) => {
+                self.planner
+                    .ordered_if_cheaper(stored, &conditions, first, &unordered)?
+            }
             None => None,
         };
         ordered
@@ -159,7 +162,9 @@ impl<'q> Query<'q> {
         // So the index is given up when it has cost as much as the other path.
         let rows_max = match self.env.paths == PathChoice::Indexes {
             true => u64::MAX,
-            false => (unordered.cost / self.row_cost(stored.id, by)).max(ordered.access.rows),
+            false => {
+                (unordered.cost / self.planner.row_cost(stored.id, by)).max(ordered.access.rows)
+            }
         };
         let plan = MfpPlan::with_ctx(block.clone(), self.env.ctx.clone());
         let rows = self.within_work(rows_max, |query| {
@@ -177,22 +182,6 @@ impl<'q> Query<'q> {
             rows.finish()
         })?;
         Ok(rows.map(|rows| rows.into_pipeline()))
-    }
-
-    /// The index that gives the first rows, unless the other path costs less.
-    pub fn ordered_if_cheaper<'f>(
-        &self,
-        stored: Stored<'q>,
-        conditions: &[ScalarExpr],
-        first: &'f FirstRows,
-        other: &Access<'q>,
-    ) -> Result<Option<OrderedAccess<'q, 'f>>, SqlError> {
-        let is_forced = self.env.paths == PathChoice::Indexes;
-        if self.env.relations.size(stored.id)? < SMALL_ROWS && !is_forced {
-            return Ok(None);
-        }
-        let ordered = self.ordered_access(stored, conditions, first, other.rows)?;
-        Ok(ordered.filter(|of| is_forced || of.access.cost <= other.cost))
     }
 
     /// So many rows of a plan, or all if it has fewer.
@@ -216,5 +205,23 @@ impl<'q> Query<'q> {
             })
         })?;
         Ok(rows.finish()?.into_pipeline())
+    }
+}
+
+impl<'q> AccessPlanner<'q> {
+    /// The index that gives the first rows, unless the other path costs less.
+    pub fn ordered_if_cheaper<'f>(
+        &self,
+        stored: Stored<'q>,
+        conditions: &[ScalarExpr],
+        first: &'f FirstRows,
+        other: &Access<'q>,
+    ) -> Result<Option<OrderedAccess<'q, 'f>>, SqlError> {
+        let is_forced = self.env.paths == PathChoice::Indexes;
+        if self.env.relations.size(stored.id)? < SMALL_ROWS && !is_forced {
+            return Ok(None);
+        }
+        let ordered = self.ordered_access(stored, conditions, first, other.rows)?;
+        Ok(ordered.filter(|of| is_forced || of.access.cost <= other.cost))
     }
 }

@@ -176,7 +176,7 @@ impl<'q> Query<'q> {
             key,
             aggregates,
         } = input;
-        let block = self.at_this_time(block);
+        let block = self.planner.at_this_time(block);
         if aggregates.is_empty()
             && let Some(keys) = self.known_distinct_rows(base, &block, only)?
         {

@@ -272,7 +272,7 @@ impl<'q> Query<'q> {
         }
         let then = after(&of_several).compose(then);
         let then = self.with_constants(&classes.types, &mut read, then)?;
-        let Order { first, then: order } = self.join_order(&mut read, &classes, demand)?;
+        let Order { first, then: order } = self.planner.join_order(&mut read, &classes, demand)?;
         let order: Vec<(usize, Option<AccessMethod>)> = std::iter::once((first, None))
             .chain(order.into_iter().map(|(next, way)| (next, Some(way))))
             .collect();
@@ -333,7 +333,7 @@ impl<'q> Query<'q> {
                 }
             });
         });
-        let mut then = self.at_this_time(then);
+        let mut then = self.planner.at_this_time(then);
         for input in inputs {
             let From::Relation { stored, block, .. } = &input.from else {
                 continue;

@@ -175,7 +175,7 @@ fn collect(
             None => query.build(plan, &Restriction::NONE)?,
             Some(rows) => query.measured(plan, |query| {
                 let (block, base) = Mfp::extract_from(plan);
-                let block = query.at_this_time(block);
+                let block = query.planner.at_this_time(block);
                 query.build_for_any_rows(base, block, &Restriction::NONE, rows)
             })?,
         };
@@ -184,9 +184,17 @@ fn collect(
     })
 }
 
+/// Chooses access paths and join orders, and estimates rows. It has no part in a running query, so
+/// EXPLAIN uses it alone.
+#[derive(Clone, Copy)]
+struct AccessPlanner<'q> {
+    env: &'q Env<'q>,
+}
+
 /// A query that runs.
 struct Query<'q> {
     env: &'q Env<'q>,
+    planner: AccessPlanner<'q>,
     runner: Runner<'q>,
     memory: QueryMemory,
     scope: Scope<'q>,
@@ -206,6 +214,7 @@ impl<'q> Query<'q> {
     fn new(env: &'q Env<'q>, work: &'q Work, in_order: bool) -> Query<'q> {
         Query {
             env,
+            planner: AccessPlanner { env },
             runner: Runner::new(env.ctx, env.limits.check, work),
             memory: QueryMemory::new(&env.limits),
             scope: Scope::default(),

@@ -20,7 +20,7 @@ use super::first::{FirstRows, Term};
 use super::relations::{Index, IndexKind, Next, OpenIndex};
 use super::spans::{Edge, OuterRow, Span, SpanFinder};
 use super::work::Runner;
-use super::{PathChoice, Query};
+use super::{AccessPlanner, PathChoice};
 use fault_injection::Bug;
 use plan::scalar::ScalarExpr;
 use repr::{Datum, Diff, Row, RowArena, RowRef, SqlError};
@@ -276,7 +276,7 @@ pub(super) struct OrderedAccess<'q, 'f> {
     pub access: Access<'q>,
 }
 
-impl<'q> Query<'q> {
+impl<'q> AccessPlanner<'q> {
     /// The cheapest index that gives the first rows. `matching` is about how many rows satisfy the
     /// conditions; they are taken to be spread evenly over the index.
     pub fn ordered_access<'f>(

@@ -262,10 +262,11 @@ impl<'q> Query<'q> {
         let exprs = terms.iter().map(|term| term.expr.clone()).collect();
         let mut drivers = vec![];
         for (base, block) in DriverSearch::of(base, exprs, &self.scope) {
-            let block = self.at_this_time(block);
+            let block = self.planner.at_this_time(block);
             let first = demand(&terms[..block.output_arity()], 1);
             let ordered = match (Stored::of(base), first.map(&|e| over_input(&block, e))) {
                 (Some(stored), Some(first)) => self
+                    .planner
                     .ordered_access(stored, &conditions(&block), &first, u64::MAX)?
                     .map(|ordered| ordered.fit.terms()),
                 _ => None,

@@ -26,7 +26,7 @@ use super::restriction::Restriction;
 use super::spans::{OuterRow, SpanFinder};
 use super::spill::spool::Materialized;
 use super::work::Runner;
-use super::{PathChoice, Query};
+use super::{AccessPlanner, PathChoice, Query};
 use plan::mfp::{Mfp, MfpPlan};
 use plan::mir::Mir;
 use plan::scalar::ScalarExpr;
@@ -94,7 +94,7 @@ impl<'q> Pairing<'q> {
         let mut types = classes.types[classes.columns[1 - inner].clone()].to_vec();
         let width = types.len();
         types.extend_from_slice(stored.types);
-        let mut block = query.at_this_time(own);
+        let mut block = query.planner.at_this_time(own);
         block.permute_input(&|column| column + width, types.len());
         let at = if inner == 0 { block.output_arity() } else { 0 };
         block.projection.splice(at..at, 0..width);
@@ -255,10 +255,12 @@ impl<'q> Query<'q> {
         let Some(pairing) = pairing.filter(|_| self.env.paths != PathChoice::Scans) else {
             return Ok(None);
         };
-        let probe = self.plan_probe(&pairing, first)?;
+        let probe = self.planner.plan_probe(&pairing, first)?;
         Ok(probe.map(|probe| Step::Probe(Box::new(probe))))
     }
+}
 
+impl<'q> AccessPlanner<'q> {
     /// The probe of the index of which most parts are known.
     fn plan_probe(
         &self,

@@ -165,6 +165,7 @@ impl<'q> Query<'q> {
         let scope = kept.fold(scope.clone(), |scope, (id, of)| scope.with_value(*id, of));
         let query = Query {
             env: self.env,
+            planner: self.planner,
             runner: self.runner,
             memory: self.memory.clone(),
             scope,

@@ -101,7 +101,7 @@ impl<'q> Query<'q> {
         block: Mfp,
         rows: u64,
     ) -> Result<Pipeline<'q>, SqlError> {
-        let access = self.access(stored, &conditions(&block))?;
+        let access = self.planner.access(stored, &conditions(&block))?;
         let Path::Remote(index) = access.path else {
             return self.read_by(stored, access, block);
         };
@@ -124,7 +124,7 @@ impl<'q> Query<'q> {
         let Some(steps) = steps.filter(|_| self.env.relations.can_fetch_groups()) else {
             return Ok(None);
         };
-        let access = self.best_access(stored, block, first)?;
+        let access = self.planner.best_access(stored, block, first)?;
         let Path::Remote(index) = access.path else {
             return Ok(None);
         };

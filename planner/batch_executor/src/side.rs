@@ -9,7 +9,7 @@ use super::pipeline::{Pipeline, RowBuffer, Source};
 use super::profile::ScanOperators;
 use super::restriction::Restriction;
 use super::spill::spool::Materialized;
-use super::{IndexKind, Next, OpenedIndex, PathChoice, Query};
+use super::{AccessPlanner, IndexKind, Next, OpenedIndex, PathChoice, Query};
 use hashbrown::HashMap;
 use plan::mfp::{Mfp, MfpPlan, MfpScratch};
 use plan::mir::Mir;
@@ -118,7 +118,7 @@ impl<'q> Query<'q> {
         let from = self.from(plan, only)?;
         let (indexes, random_cost) = match &from {
             From::Relation { stored, block, .. } => (
-                self.indexes(*stored, block, &columns, classes)?,
+                self.planner.indexes(*stored, block, &columns, classes)?,
                 self.env.relations.random_cost(stored.id),
             ),
             From::Rows(_) => (vec![], 1),
@@ -177,6 +177,59 @@ impl<'q> Query<'q> {
         (!is_working).then_some(rows)
     }
 
+    fn from(&mut self, plan: &'q Mir, only: &Restriction) -> Result<From<'q>, SqlError> {
+        let (block, base) = Mfp::extract_from(plan);
+        if let Some(stored) = Stored::of(base) {
+            let block = self.planner.at_this_time(block);
+            let Some(rows) = self.known_rows(stored, &block, only)? else {
+                return self.stored_input(plan, stored, only.filter(block));
+            };
+            let rows = self.measured(plan, |_| Ok(rows))?;
+            return self.gathered(rows).map(From::Rows);
+        }
+        let rows = self.build(plan, only)?;
+        let rows = self.ensure_consolidated(rows)?;
+        self.gathered(rows).map(From::Rows)
+    }
+
+    /// `plan` is the input that reads the relation.
+    pub fn stored_input(
+        &mut self,
+        plan: &'q Mir,
+        stored: Stored<'q>,
+        block: Mfp,
+    ) -> Result<From<'q>, SqlError> {
+        let access = self.planner.access(stored, &conditions(&block))?;
+        let stays = match access.path {
+            Path::Scan if self.env.paths == PathChoice::Indexes => true,
+            Path::Scan | Path::Local(_) => access.rows > SMALL_ROWS,
+            Path::Remote(_) => false,
+        };
+        if stays {
+            return Ok(From::Relation {
+                stored,
+                block,
+                access,
+            });
+        }
+        let rows = self.measured(plan, |query| query.read_by(stored, access, block))?;
+        self.gathered(rows).map(From::Rows)
+    }
+
+    /// As [`Query::gather`], without copying rows that are in memory already.
+    pub fn gathered(&self, rows: Pipeline<'q>) -> Result<Materialized, SqlError> {
+        match rows {
+            Pipeline {
+                source: Source::Rows(rows),
+                steps,
+                ..
+            } if steps.is_empty() => Ok(Materialized::Memory(rows)),
+            rows => self.gather(&rows),
+        }
+    }
+}
+
+impl<'q> AccessPlanner<'q> {
     /// The order in which to join the inputs.
     pub fn join_order(
         &self,
@@ -248,57 +301,6 @@ impl<'q> Query<'q> {
             side.classes.push((class, count.max(1.0)));
         }
         Ok(())
-    }
-
-    fn from(&mut self, plan: &'q Mir, only: &Restriction) -> Result<From<'q>, SqlError> {
-        let (block, base) = Mfp::extract_from(plan);
-        if let Some(stored) = Stored::of(base) {
-            let block = self.at_this_time(block);
-            let Some(rows) = self.known_rows(stored, &block, only)? else {
-                return self.stored_input(plan, stored, only.filter(block));
-            };
-            let rows = self.measured(plan, |_| Ok(rows))?;
-            return self.gathered(rows).map(From::Rows);
-        }
-        let rows = self.build(plan, only)?;
-        let rows = self.ensure_consolidated(rows)?;
-        self.gathered(rows).map(From::Rows)
-    }
-
-    /// `plan` is the input that reads the relation.
-    pub fn stored_input(
-        &mut self,
-        plan: &'q Mir,
-        stored: Stored<'q>,
-        block: Mfp,
-    ) -> Result<From<'q>, SqlError> {
-        let access = self.access(stored, &conditions(&block))?;
-        let stays = match access.path {
-            Path::Scan if self.env.paths == PathChoice::Indexes => true,
-            Path::Scan | Path::Local(_) => access.rows > SMALL_ROWS,
-            Path::Remote(_) => false,
-        };
-        if stays {
-            return Ok(From::Relation {
-                stored,
-                block,
-                access,
-            });
-        }
-        let rows = self.measured(plan, |query| query.read_by(stored, access, block))?;
-        self.gathered(rows).map(From::Rows)
-    }
-
-    /// As [`Query::gather`], without copying rows that are in memory already.
-    pub fn gathered(&self, rows: Pipeline<'q>) -> Result<Materialized, SqlError> {
-        match rows {
-            Pipeline {
-                source: Source::Rows(rows),
-                steps,
-                ..
-            } if steps.is_empty() => Ok(Materialized::Memory(rows)),
-            rows => self.gather(&rows),
-        }
     }
 
     /// The rows that a block leaves of a sample of this size.

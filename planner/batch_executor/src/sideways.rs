@@ -21,7 +21,7 @@ use super::pipeline::{Pipeline, RowBuffer};
 use super::restriction::{KeyOrigin, Restriction};
 use super::scope::Scope;
 use super::side::{From, Input};
-use super::{PathChoice, Query};
+use super::{AccessPlanner, PathChoice, Query};
 use plan::KnownFunc;
 use plan::mfp::Mfp;
 use plan::mir::{Id, Mir};
@@ -213,13 +213,13 @@ impl<'q> Query<'q> {
             };
             let (stored, keys) = (*stored, self.keys_for(at, read, classes));
             let block = keys.filter(block.clone());
-            let access = self.access(stored, &conditions(&block))?;
+            let access = self.planner.access(stored, &conditions(&block))?;
             if !may_scan && matches!(access.path, Path::Scan) {
                 continue;
             }
             let is_tied = |other: &usize| classes.pairs(at, *other).next().is_some();
             if access.rows <= KEYS_MAX as u64
-                || unrestricted.iter().any(is_tied) && self.keeps_few(stored, &block)?
+                || unrestricted.iter().any(is_tied) && self.planner.keeps_few(stored, &block)?
             {
                 let rows = self.read_by(stored, access, block)?;
                 let rows = self.gather(&rows)?;
@@ -229,14 +229,6 @@ impl<'q> Query<'q> {
             }
         }
         Ok(false)
-    }
-
-    fn keeps_few(&self, stored: Stored<'q>, block: &Mfp) -> Result<bool, SqlError> {
-        if block.predicates.is_empty() {
-            return Ok(false);
-        }
-        let sample = self.sample_stored(stored.id, block, super::side::SAMPLED_ROWS)?;
-        Ok(sample.rows.is_empty() || sample.of <= KEYS_MAX as f64)
     }
 
     /// The inputs with few rows that the join ties to this one.
@@ -265,7 +257,7 @@ impl<'q> Query<'q> {
             let pairs = classes.pairs(at, of);
             let pairs = pairs.map(|(known, restricted)| KeyPair::new(&known, &restricted));
             let (block, base) = Mfp::extract_from(plan);
-            let origin = (base, &self.at_this_time(block));
+            let origin = (base, &self.planner.at_this_time(block));
             let types = &classes.types[classes.columns[of].clone()];
             only.extend(self.keys_of(rows, origin, pairs.collect(), types));
         }
@@ -322,5 +314,15 @@ impl<'q> Query<'q> {
         let mut only = Restriction::NONE;
         only.push_keys(parts.collect(), keys, origin());
         only
+    }
+}
+
+impl<'q> AccessPlanner<'q> {
+    fn keeps_few(&self, stored: Stored<'q>, block: &Mfp) -> Result<bool, SqlError> {
+        if block.predicates.is_empty() {
+            return Ok(false);
+        }
+        let sample = self.sample_stored(stored.id, block, super::side::SAMPLED_ROWS)?;
+        Ok(sample.rows.is_empty() || sample.of <= KEYS_MAX as f64)
     }
 }

@@ -11,7 +11,7 @@ use super::pipeline::{Pipeline, split};
 use super::restriction::Restriction;
 use super::spill::sort::{SortOrder, Sorter};
 use super::spill::spool::Spool;
-use super::{Next, Query};
+use super::{AccessPlanner, Next, Query};
 use plan::finishing::sorted;
 use plan::mfp::Mfp;
 use plan::mir::{ColumnOrder, Mir};
@@ -59,35 +59,6 @@ impl OffsetLimit {
 }
 
 impl<'q> Query<'q> {
-    /// The rows that a top-k needs of its input, if its limit is the same for all groups.
-    pub fn top_k_demand(&self, plan: &Mir) -> Option<FirstRows> {
-        let Mir::TopK {
-            group_key,
-            order_key,
-            limit,
-            offset,
-            input,
-        } = plan
-        else {
-            return None;
-        };
-        let limit = limit.as_ref().filter(|limit| is_constant(limit));
-        // A limit that is not valid raises its error with the first group.
-        let limit = self.limit_of(Row::empty().as_ref(), limit).ok()??;
-        // If the order has all columns, rows that it does not tell apart are identical.
-        let is_sorted = |column| {
-            group_key.contains(&column) || order_key.iter().any(|term| term.column == column)
-        };
-        let are_ties_equal =
-            (0..input.arity()).all(is_sorted) && input.types().iter().all(|of| is_exact(&of.ty));
-        Some(FirstRows {
-            group: group_key.iter().copied().map(ScalarExpr::Column).collect(),
-            order: order_key.iter().map(Term::of).collect(),
-            rows: limit.saturating_add(*offset).max(1),
-            with_ties: !are_ties_equal,
-        })
-    }
-
     /// The rows of a plan; with a demand, possibly only a superset of those that it names.
     pub fn first_or_all(
         &mut self,
@@ -98,7 +69,7 @@ impl<'q> Query<'q> {
         self.measured(plan, |query| {
             if let Some(first) = first {
                 let (block, base) = Mfp::extract_from(plan);
-                let block = query.at_this_time(block);
+                let block = query.planner.at_this_time(block);
                 if let Some(rows) = query.first_rows(base, &block, only, &first)? {
                     return Ok(rows);
                 }
@@ -140,7 +111,7 @@ impl<'q> Query<'q> {
             let (at, is_new) = keys.number(packer.as_row_ref());
             if is_new {
                 held.grow(packer.byte_len() + KeyTable::ROW_BYTES + size_of::<Group>())?;
-                let limit = self.limit_of(packer.as_row_ref(), limit)?;
+                let limit = self.planner.limit_of(packer.as_row_ref(), limit)?;
                 groups.push(Group {
                     rows: Vec::with_capacity(1),
                     wanted: limit.map(|limit| limit.saturating_add(offset)),
@@ -211,13 +182,44 @@ impl<'q> Query<'q> {
             let (key, row) = split(row, key_columns);
             if last.as_ref().is_none_or(|last| last.as_ref() != key) {
                 last = Some(key.to_row());
-                cut = OffsetLimit::new(offset, self.limit_of(key, limit)?);
+                cut = OffsetLimit::new(offset, self.planner.limit_of(key, limit)?);
             }
             cut.push(row, diff, &mut top)?;
             let is_enough = key_columns == 0 && cut.left == 0;
             Ok(if is_enough { Next::Enough } else { Next::More })
         })?;
         Ok(top.finish()?.into_pipeline())
+    }
+}
+
+impl<'q> AccessPlanner<'q> {
+    /// The rows that a top-k needs of its input, if its limit is the same for all groups.
+    pub fn top_k_demand(&self, plan: &Mir) -> Option<FirstRows> {
+        let Mir::TopK {
+            group_key,
+            order_key,
+            limit,
+            offset,
+            input,
+        } = plan
+        else {
+            return None;
+        };
+        let limit = limit.as_ref().filter(|limit| is_constant(limit));
+        // A limit that is not valid raises its error with the first group.
+        let limit = self.limit_of(Row::empty().as_ref(), limit).ok()??;
+        // If the order has all columns, rows that it does not tell apart are identical.
+        let is_sorted = |column| {
+            group_key.contains(&column) || order_key.iter().any(|term| term.column == column)
+        };
+        let are_ties_equal =
+            (0..input.arity()).all(is_sorted) && input.types().iter().all(|of| is_exact(&of.ty));
+        Some(FirstRows {
+            group: group_key.iter().copied().map(ScalarExpr::Column).collect(),
+            order: order_key.iter().map(Term::of).collect(),
+            rows: limit.saturating_add(*offset).max(1),
+            with_ties: !are_ties_equal,
+        })
     }
 
     /// The limit of a group: an expression over the columns of its key.
