@@ -26,3 +26,4 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: cargo test --workspace --locked --no-fail-fast
+      - run: cargo test --workspace --locked --no-fail-fast --bin jepsen --bin bench

@@ -315,13 +315,20 @@ fn features_are_asked_for_by_name() {
     assert!(found.is_empty(), "use Level::has: {found:#?}");
 }
 
-/// `test = false` saves the build of a test program. Unit tests in such a crate would never run.
+/// `test = false` saves the build of a test program. Unit tests in such a crate would never run,
+/// unless the gate asks for them by name.
 #[test]
 fn crates_without_a_test_program_have_no_unit_tests() {
-    for Crate { folder, .. } in crates() {
+    let gate = std::fs::read_to_string(root().join(".ci/run")).expect("the gate");
+    let commands = gate
+        .lines()
+        .filter(|line| line.starts_with("  readme_tests "));
+    let named: Vec<&str> = commands.flat_map(str::split_whitespace).collect();
+    for Crate { name, folder, .. } in crates() {
         let folder = root().join(folder);
         let manifest = std::fs::read_to_string(folder.join("Cargo.toml")).expect("a manifest");
-        if !manifest.contains("\ntest = false") || !folder.join("src").is_dir() {
+        let is_named = named.windows(2).any(|pair| pair == ["--bin", &name]);
+        if is_named || !manifest.contains("\ntest = false") || !folder.join("src").is_dir() {
             continue;
         }
         for path in sources(&folder.join("src")) {
@@ -340,6 +347,7 @@ fn guarded_crates_have_their_clippy_bans() {
         "planner/plan",
         "planner",
         "raft/table_engine",
+        "raft/catalog_ops",
         "raft/state",
         "raft",
         "mesh/protocol",

@@ -18,7 +18,6 @@ pub mod catalog_ops;
 pub mod claims;
 pub mod commit;
 pub mod conflict;
-pub(crate) mod delete_positions;
 pub mod durable_locks;
 pub(crate) mod legacy_locks;
 pub mod load;

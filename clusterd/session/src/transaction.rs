@@ -12,6 +12,7 @@ mod writes;
 
 pub mod claims;
 pub mod copied_keys;
+pub mod delete_positions;
 pub mod failure;
 pub mod history;
 pub mod notifications;

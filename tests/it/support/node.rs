@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::path::PathBuf;
+use std::pin::{Pin, pin};
 use std::sync::{PoisonError, RwLock, RwLockWriteGuard};
 use std::time::Duration;
 
@@ -110,11 +111,11 @@ pub fn run(case: impl Future<Output = ()>) {
 /// The same for one that has much to do.
 pub fn run_within(limit: Duration, case: impl Future<Output = ()>) {
     let _shared = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
-    run_now(limit, case);
+    run_now(limit, pin!(case));
 }
 
-/// Waits until no case runs, and keeps others from beginning. For a test that measures seconds or
-/// resident memory.
+/// Waits until no asynchronous case runs, and keeps others from beginning; tests without one go on.
+/// For a test that measures seconds or resident memory.
 pub fn alone() -> RwLockWriteGuard<'static, ()> {
     MACHINE.write().unwrap_or_else(PoisonError::into_inner)
 }
@@ -122,10 +123,11 @@ pub fn alone() -> RwLockWriteGuard<'static, ()> {
 /// Runs an asynchronous case [`alone`].
 pub fn run_alone(case: impl Future<Output = ()>) {
     let _alone = alone();
-    run_now(CASE_LIMIT, case);
+    run_now(CASE_LIMIT, pin!(case));
 }
 
-fn run_now(limit: Duration, case: impl Future<Output = ()>) {
+/// Not generic, or the runtime would be compiled again for each test.
+fn run_now(limit: Duration, case: Pin<&mut dyn Future<Output = ()>>) {
     let _watchdog = Watchdog::new(limit + HANG_LIMIT);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)

@@ -33,7 +33,7 @@ impl Preparer<'_> {
     /// Decides whether a planned statement may run, and returns the plan if so.
     ///
     /// `point` is the read point for which the statement was planned. The catalog of the plan,
-    /// which includes the transaction's own changes, is that of `self.attempt.txn.snapshot().view(point)`.
+    /// which includes the transaction's own changes, is that of the snapshot's view at `point`.
     ///
     /// # Errors
     /// If a parameter cannot be read by all nodes, or the transaction does not allow the statement.
@@ -120,35 +120,5 @@ fn is_ddl_or_admin(plan: &Plan) -> bool {
         Plan::Ddl(_) | Plan::Admin(_) => true,
         Plan::Query(QueryPlan::Explain(explain)) => is_ddl_or_admin(&explain.target),
         Plan::Query(_) | Plan::Write(_) | Plan::Control(_) | Plan::NoOp { .. } => false,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use planner::plans::ExplainPlan;
-    use planner::plans::{DdlPlan, QueryPlan};
-    use syntax::ast::{ExplainFormat, ExplainStage};
-
-    #[test]
-    fn explain_touches_what_its_target_does_and_writes_nothing() {
-        let truncate = Plan::Ddl(DdlPlan::Truncate {
-            tables: vec![GlobalId(7)],
-            notices: vec![],
-            restart: vec![],
-        });
-        assert_eq!(
-            AccessMode::of_plan(&truncate).writes,
-            Some("TRUNCATE TABLE")
-        );
-        let explain = Plan::Query(QueryPlan::Explain(ExplainPlan {
-            stage: ExplainStage::Optimized,
-            format: ExplainFormat::Text,
-            target: Box::new(truncate),
-            raw: None,
-        }));
-        let access = AccessMode::of_plan(&explain);
-        assert_eq!(access.writes, None);
-        assert_eq!(access.changes, [GlobalId(7)]);
     }
 }

@@ -2,7 +2,6 @@
 //! the commit refers to them.
 
 use crate::transaction::commit::CHUNK_BYTES;
-use crate::transaction::delete_positions::take_deletions;
 use crate::transaction::rejection;
 use crate::transaction::scratch::empty_txn;
 use node::env::chunks::ChunkSender;
@@ -11,6 +10,7 @@ use repr::{Diff, Feature, Row, ShardId, SqlError, SqlState};
 use session::Attempt;
 use session::adapter::Adapter;
 use session::transaction::ROW_BYTES;
+use session::transaction::delete_positions::take_deletions;
 use state::command::{Command, Token, Write};
 use state::{Outcome, Txn};
 use std::collections::{BTreeMap, VecDeque};
@@ -105,7 +105,9 @@ async fn stage_places(
     }
     for (shard, mut updates) in by_shard {
         let places = match state.shard(shard) {
-            Some(rows) => host::block_in_place(|| take_deletions(rows, at, &mut updates)),
+            Some(rows) => {
+                host::block_in_place(|| take_deletions(rows, at, &mut updates, CHUNK_BYTES))
+            }
             None => vec![],
         };
         for (first, runs) in places {

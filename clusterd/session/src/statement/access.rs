@@ -359,3 +359,32 @@ pub fn alter_tag(kind: ObjectKind) -> &'static str {
         ObjectKind::Connection => "ALTER CONNECTION",
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use planner::plans::ExplainPlan;
+    use syntax::ast::{ExplainFormat, ExplainStage};
+
+    #[test]
+    fn explain_touches_what_its_target_does_and_writes_nothing() {
+        let truncate = Plan::Ddl(DdlPlan::Truncate {
+            tables: vec![GlobalId(7)],
+            notices: vec![],
+            restart: vec![],
+        });
+        assert_eq!(
+            AccessMode::of_plan(&truncate).writes,
+            Some("TRUNCATE TABLE")
+        );
+        let explain = Plan::Query(QueryPlan::Explain(ExplainPlan {
+            stage: ExplainStage::Optimized,
+            format: ExplainFormat::Text,
+            target: Box::new(truncate),
+            raw: None,
+        }));
+        let access = AccessMode::of_plan(&explain);
+        assert_eq!(access.writes, None);
+        assert_eq!(access.changes, [GlobalId(7)]);
+    }
+}

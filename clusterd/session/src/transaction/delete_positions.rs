@@ -1,10 +1,9 @@
 //! Deletions by position, for [`state::Command::StageDeletes`]: they take very little space in the
 //! log.
 
-use crate::transaction::commit::CHUNK_BYTES;
+use crate::transaction::ROW_BYTES;
+use crate::transaction::row_access::{CoveredBy, RowAccess};
 use repr::{Diff, Row, RowRef, Timestamp};
-use session::transaction::ROW_BYTES;
-use session::transaction::row_access::{CoveredBy, RowAccess};
 use table_engine::shard::Shard;
 
 /// A chunk of deletions ends when this many consecutive rows are kept. The next chunk starts after
@@ -50,9 +49,9 @@ impl DeletePositions {
         self.bytes += ROW_BYTES + if goes { row.byte_len() } else { 0 };
     }
 
-    fn is_full(&self) -> bool {
+    fn is_full(&self, chunk_bytes: usize) -> bool {
         let stays = self.runs.len().is_multiple_of(2);
-        self.bytes >= CHUNK_BYTES || stays && self.runs.last().is_some_and(|run| *run >= GAP_ROWS)
+        self.bytes >= chunk_bytes || stays && self.runs.last().is_some_and(|run| *run >= GAP_ROWS)
     }
 
     /// Returns the deletions since the last call, if there are any.
@@ -69,10 +68,11 @@ impl DeletePositions {
 /// Removes deletions from `updates`, which must be sorted, and returns them as positions in the
 /// shard at time `at`. A deletion of only some copies of a row cannot be expressed by position, so
 /// it stays in `updates`.
-pub(crate) fn take_deletions(
+pub fn take_deletions(
     shard: &Shard,
     at: Timestamp,
     updates: &mut Vec<(Row, Diff)>,
+    chunk_bytes: usize,
 ) -> Vec<(Row, Vec<u32>)> {
     let Some(mut cursor) = shard.read(CoveredBy::Nothing).memory_cursor(at) else {
         return vec![];
@@ -98,7 +98,7 @@ pub(crate) fn take_deletions(
         }
         let goes = gone.next_if(|(row, diff)| row.as_ref() == stored && *diff == -copies);
         places.add(stored, goes.is_some());
-        if places.is_full() {
+        if places.is_full(chunk_bytes) {
             found.extend(places.finish());
         }
     }
@@ -123,7 +123,7 @@ mod tests {
         for n in 0..3000 {
             let row = Row::pack_slice(&[Datum::Int32(n as i32)]);
             places.add(row.as_ref(), goes(n));
-            if places.is_full() {
+            if places.is_full(256 << 10) {
                 finish(&mut places);
             }
         }
