@@ -358,6 +358,7 @@ fn guarded_crates_have_their_clippy_bans() {
         "clusterd/system_catalog",
         "clusterd/session",
         "clusterd/executor",
+        "clusterd/introspection",
         "clusterd/ddl",
     ];
     for folder in folders {

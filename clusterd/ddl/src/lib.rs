@@ -41,13 +41,13 @@ use catalog::{
 use create_as::{create_table_as, create_table_from_prepared};
 use executor::prepare::compile::{ViewDefinitions, plan_check};
 use executor::query::check_queues;
-use executor::sequence::sequence_position;
 use executor::transaction::catalog_ops::{add_ops, check_keeps_history, has_other_dataflow};
 use executor::transaction::claims::WriteKind;
 use executor::transaction::commit::send_transaction;
 use executor::transaction::scratch;
 use executor::transaction::snapshot::known_point;
 use session::Attempt;
+use session::numbers::sequence_position;
 use session::transaction::reads::Read;
 use state::State;
 

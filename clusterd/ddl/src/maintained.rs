@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use catalog::{Catalog, Item};
-use executor::dataflows::cost_notices;
 use executor::transaction::snapshot::known_point;
+use introspection::dataflows::cost_notices;
 use planner::plans::{CreateDataflowPlan, CreateIndexPlan};
 use repr::SqlError;
 use repr::error::Result;

@@ -13,10 +13,8 @@
 #![forbid(unsafe_code)]
 
 pub mod advisory;
-pub mod dataflows;
 pub mod dml;
 pub mod incomplete;
-pub mod introspection;
 pub mod notify;
 pub mod prepare;
 pub mod query;

@@ -8,13 +8,13 @@
 mod demand;
 
 use crate::advisory::{advisory_lock, unlock_all};
-use crate::introspection::{sessions, statements};
 use crate::notify;
 use crate::transaction::durable_locks::locks_held;
 use crate::transaction::rejection;
 use crate::transaction::scratch::empty_txn;
 use catalog::grants::Privileges;
 use catalog::{Catalog, Item, Sequence, SequencePosition};
+use introspection::{sessions, statements};
 use plan::memory::Reservation;
 use plan::scalar::EvalCtx;
 use plan::scalar::sequence_calls::{SequenceAnswers, SequenceCall};
@@ -27,6 +27,7 @@ use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
 use session::adapter::sequences::{Drawn, NumbersReply, ReserveError};
 use session::context::Context;
+use session::numbers::sequence_position;
 use session::numbers::{CURRENT, NEXT, SessionNumbers};
 use session::rights::check_sequence;
 use session::statement::params::Params;
@@ -553,20 +554,6 @@ async fn commit_position(
             )))
         }
     }
-}
-
-/// How far a sequence has come, as this session sees it.
-pub fn sequence_position(
-    adapter: &Adapter,
-    txn: &Transaction,
-    id: GlobalId,
-) -> Option<SequencePosition> {
-    if let Some(own) = txn.sequences().position(id) {
-        return Some(own);
-    }
-    let view = adapter.env().storage().view();
-    let value = view.sequence(id)?;
-    Some(adapter.sequences().position(id, value))
 }
 
 fn value_of(expr: &ScalarExpr, row: &Row, ctx: &EvalCtx) -> Result<Row, SqlError> {

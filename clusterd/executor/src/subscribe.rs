@@ -16,7 +16,6 @@ mod small_delta;
 mod stages;
 mod subscriber;
 
-use crate::dataflows::CatalogNames;
 use crate::prepare;
 use crate::prepare::authorize::check_usage;
 use crate::query::past::{check_not_replaced, indexes_to_skip};
@@ -25,6 +24,7 @@ use catalog::Item;
 use definition::{Definition, Interval};
 use driver::{Beginning, Bridge, DriverConfig};
 use follower::STREAM_AGE_MAX_US;
+use introspection::dataflows::CatalogNames;
 use optimizer::optimize::bind_mir;
 use plan::Mir;
 use plan::explain::Names;

@@ -4,9 +4,11 @@
 //! A statement that runs again uses the same numbers again, so that conflicts leave no gaps, unless
 //! it has to come after a transaction with later numbers.
 
+use crate::adapter::Adapter;
 use crate::adapter::sequences::{Draw, Numbers};
-use catalog::Catalog;
+use crate::transaction::Transaction;
 use catalog::grants::Privileges;
+use catalog::{Catalog, SequencePosition};
 use repr::{GlobalId, SqlError, SqlState};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -14,6 +16,20 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub const NEXT: Privileges = Privileges::USAGE.and(Privileges::UPDATE);
 /// `currval` and `lastval` need one of these.
 pub const CURRENT: Privileges = Privileges::USAGE.and(Privileges::SELECT);
+
+/// How far a sequence has come, as this session sees it.
+pub fn sequence_position(
+    adapter: &Adapter,
+    txn: &Transaction,
+    id: GlobalId,
+) -> Option<SequencePosition> {
+    if let Some(own) = txn.sequences().position(id) {
+        return Some(own);
+    }
+    let view = adapter.env().storage().view();
+    let value = view.sequence(id)?;
+    Some(adapter.sequences().position(id, value))
+}
 
 #[derive(Default)]
 pub struct SessionNumbers {

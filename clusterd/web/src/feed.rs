@@ -1,11 +1,11 @@
 //! Runs a SUBSCRIBE statement for a client over HTTP, and turns its rows into events.
 
 use super::values::{self, MessageMemory};
-use executor::introspection::latest_names;
 use executor::prepare;
 use frontend::pgwire::errors::count_error;
 use frontend::script::run_simple;
 use futures::FutureExt;
+use introspection::latest_names;
 use planner::plans::ResumeToken;
 use repr::error::Result;
 use repr::format::FormatCtx;

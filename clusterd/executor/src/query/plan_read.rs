@@ -9,9 +9,9 @@ use super::{
     Budget, answer_bytes_max, bind_reads, chosen_view, lookup, may_fit_a_cluster, own_view,
     peek_failure, read_failure, read_set, with_current_imports,
 };
-use crate::introspection::request_reports;
 use crate::prepare::compile::compile_dataflow;
 use batch_executor::Answer;
+use introspection::request_reports;
 use node::lead::{PeekRequest, TransientQuery};
 use optimizer::optimize::{BoundPath, QueryInputs, SelectExec, SelectPath};
 use plan::{Dataflow, Finishing, Mfp, Mir};

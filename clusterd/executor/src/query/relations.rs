@@ -8,7 +8,6 @@ use super::indexes::{IndexSource, RelationIndexes};
 use super::paths::{ReadMethod, ReadPath};
 use super::table_index::{TableIndexReader, TableReads};
 use super::view::TableView;
-use crate::introspection;
 use batch_executor::{
     Check, Index, Next, OpenedIndex, Parts, Relations, RemoteQuery, RowSink, feed,
 };
@@ -196,7 +195,7 @@ impl<'a> GatewayRelations<'a> {
             attempt.ok_or_else(|| SqlError::internal("a cursor reads a system relation"))?;
         let relation = match attempt.txn.current().computed_rows(id) {
             Some(given) => Arc::new(SystemRelation::new(Arc::clone(given))),
-            None => introspection::system_relation(attempt, id, self.catalog, self.view)?,
+            None => introspection::system_relation(attempt, id, self.catalog, &self.view.state)?,
         };
         self.made.borrow_mut().insert(id, Arc::clone(&relation));
         Ok(relation)

@@ -1,8 +1,8 @@
 //! DECLARE, FETCH and MOVE.
 
-use executor::introspection::latest_names;
 use executor::prepare::{block_in_place_if, compile_part};
 use executor::query::select_set;
+use introspection::latest_names;
 use planner::plans::{DeclarePlan, DeclareSource, FetchPlan, QueryPlan};
 use repr::error::Result;
 use repr::{Row, SqlError, SqlState};

@@ -5,10 +5,10 @@ mod maintained;
 mod paths;
 
 use catalog::ItemKind;
-use executor::dataflows::CatalogNames;
-use executor::introspection::sources::source_line;
 use executor::prepare::compile::{ViewDefinitions, plan_check};
 use executor::{prepare, query};
+use introspection::dataflows::CatalogNames;
+use introspection::sources::source_line;
 use maintained::DataflowObject;
 use node::lead::{describe, frontiers_of};
 use node::named;

@@ -21,12 +21,12 @@ mod tables;
 
 use catalog::Catalog;
 use ddl::replay_ddl;
-use executor::introspection::shows_activity;
 use executor::prepare::authorize::AuthorizationPhase;
 use executor::prepare::settings::complete_params;
 use executor::prepare::{self, Sources, current_plan};
 use executor::query::{rows_before_calls, select_rows};
 use fault_injection::Bug;
+use introspection::shows_activity;
 use session::Attempt;
 use session::transaction::reads::Read;
 

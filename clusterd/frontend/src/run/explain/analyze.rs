@@ -3,9 +3,9 @@
 use super::maintained::{DataflowObject, physical};
 use super::not_explained;
 use catalog::{Catalog, Item};
-use executor::dataflows::{CatalogNames, stored_dataflow};
 use executor::prepare::compile_part;
 use executor::query;
+use introspection::dataflows::{CatalogNames, stored_dataflow};
 use node::named;
 use optimizer::optimize::{Notes, SelectPath, explain_annotated};
 use planner::Plan;

@@ -3,8 +3,8 @@
 
 use catalog::{Catalog, Item};
 use ddl::arrangement::ArrangementPolicy;
-use executor::dataflows::{CatalogNames, costs, stored_dataflow};
 use executor::prepare::compile::{ViewDefinitions, plan_check};
+use introspection::dataflows::{CatalogNames, costs, stored_dataflow};
 use node::cost::Cost;
 use optimizer::optimize::{
     CatalogOracle, ExportSpec, SharedIndex, Zone, explain_optimized, optimize_dataflow,

@@ -2,9 +2,9 @@
 
 use super::compiled_query;
 use catalog::Catalog;
-use executor::dataflows::CatalogNames;
 use executor::prepare;
 use executor::query::paths::{ReadMethod, ReadPath, estimated_paths};
+use introspection::dataflows::CatalogNames;
 use plan::explain::Names;
 use planner::Plan;
 use planner::plans::{ExplainPlan, QueryPlan, WritePlan};

@@ -69,7 +69,7 @@ fn add(sum: &mut StatementReport, other: &StatementReport) {
 }
 
 /// `pg_stat_statements_reset`.
-pub(crate) async fn reset(attempt: &mut Attempt<'_>) -> Result<()> {
+pub async fn reset(attempt: &mut Attempt<'_>) -> Result<()> {
     let storage = attempt.adapter.env().storage();
     if !Authorizer::of(storage.view().catalog(), attempt.context.role())?.is_superuser() {
         let message = "permission denied for function pg_stat_statements_reset";

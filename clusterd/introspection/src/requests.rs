@@ -14,7 +14,7 @@ use session::monitoring::reports::{Reports, collect};
 use std::collections::BTreeSet;
 
 /// Requests what these relations show, all at once, so that waits for a dead node do not add up.
-pub(crate) fn request_reports<'a>(
+pub fn request_reports<'a>(
     attempt: &'a Attempt<'_>,
     ids: &BTreeSet<GlobalId>,
     point: &'a ReadPoint,

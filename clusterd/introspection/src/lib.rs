@@ -1,5 +1,17 @@
-//! System relations, computed from the catalog and from the nodes' reports when they are read.
+//! The rows of system relations, as a session sees them.
+//!
+//! What this is: the relations that show sessions, nodes, replicas, storage and sources. Crate
+//! `system_catalog` computes those that need only the catalog, and this crate caches them.
+//!
+//! What this is not: no definitions of the relations (`planner::builtin`), and no collection of
+//! figures (`session::monitoring`).
+//!
+//! The life of one query: crate `executor` calls [`request_reports`], which asks other nodes for
+//! what the query's relations need. Then it reads each of them through [`system_relation`].
 
+#![forbid(unsafe_code)]
+
+pub mod dataflows;
 mod events;
 mod locks;
 mod metrics;
@@ -7,27 +19,26 @@ mod node;
 mod operators;
 mod progress;
 mod requests;
-pub(crate) mod sessions;
+pub mod sessions;
 pub mod sources;
-pub(crate) mod statements;
+pub mod statements;
 mod storage;
 mod time_zones;
 mod view_errors;
 
-use crate::query::view::TableView;
-use crate::sequence::sequence_position;
 use catalog::{Catalog, SequencePosition};
 use plan::scalar::catalog_fns::CatalogFns;
 use planner::builtin;
 use planner::statement::rights::Authorizer;
 use repr::error::Result;
 use repr::{Datum, GlobalId, RelationDesc, Row, SqlError};
-pub(crate) use requests::request_reports;
+pub use requests::request_reports;
 use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::system_relations::{RelationKey, SystemRelation};
 use session::context::Context;
-use session::numbers::CURRENT;
+use session::numbers::{CURRENT, sequence_position};
+use state::State;
 use std::sync::Arc;
 use system_catalog::BuiltinCtx;
 use system_catalog::table::Table;
@@ -61,11 +72,11 @@ const ACTIVITY_RELATIONS: [&str; 24] = [
 ];
 
 /// A built-in relation with its rows.
-pub(crate) fn system_relation(
+pub fn system_relation(
     attempt: &Attempt<'_>,
     id: GlobalId,
     catalog: &Arc<Catalog>,
-    view: &TableView,
+    state: &Arc<State>,
 ) -> Result<Arc<SystemRelation>> {
     let search_path = attempt.context.search_path(catalog);
     let role = catalog.role_by_name(attempt.context.role());
@@ -77,7 +88,7 @@ pub(crate) fn system_relation(
         reader,
         database: &attempt.context.database,
         search_path: &search_path,
-        state: Some(&view.state),
+        state: Some(state),
         lists_materialized: application.starts_with("dbt-materialize"),
     };
     let counted = |rows: Vec<Row>| rows.into_iter().map(|row| (row, 1)).collect();
@@ -98,7 +109,7 @@ pub(crate) fn system_relation(
     }
     let rows = match system_catalog::rows(id, &ctx) {
         Some(rows) => rows,
-        None => node_rows(attempt, id, &ctx, view)?,
+        None => node_rows(attempt, id, &ctx, state)?,
     };
     Ok(Arc::new(SystemRelation::new(Arc::new(counted(rows)))))
 }
@@ -120,7 +131,7 @@ fn node_rows(
     attempt: &Attempt<'_>,
     id: GlobalId,
     ctx: &BuiltinCtx<'_>,
-    view: &TableView,
+    state: &Arc<State>,
 ) -> Result<Vec<Row>> {
     let catalog = ctx.catalog;
     let unknown = || SqlError::internal(format!("{id} is not a system relation"));
@@ -144,62 +155,50 @@ fn node_rows(
         "mz_metrics_history" => metrics::history(attempt.reports(), &mut table),
         "mz_node_round_trips" => metrics::round_trips(attempt.reports(), &mut table),
         "mz_slow_links" => metrics::slow_links(attempt, &mut table),
-        "mz_object_lag" => metrics::object_lag(attempt, &view.state, &mut table),
-        "mz_wallclock_global_lag" => metrics::lag_intervals(attempt, &view.state, &mut table),
+        "mz_object_lag" => metrics::object_lag(attempt, state, &mut table),
+        "mz_wallclock_global_lag" => metrics::lag_intervals(attempt, state, &mut table),
         "mz_cluster_replica_status_history" => node::process_statuses(attempt.adapter, &mut table),
         "mz_expiry_statuses" => storage::expiry(attempt, catalog, &mut table),
         "pg_prepared_statements" => attempt.statements().list(&mut table),
         "pg_cursors" => attempt.cursors().list(&mut table),
         "pg_timezone_names" => time_zones::names(attempt.adapter.now(), &mut table),
         "pg_timezone_abbrevs" => time_zones::abbreviations(attempt.adapter.now(), &mut table),
-        "mz_frontiers" => frontier_rows(attempt.adapter, catalog, view, &mut table),
-        "mz_node_liveness" => node::liveness(attempt.adapter, &view.state, &mut table),
-        "mz_pooled_replicas" => node::pooled_replicas(&view.state, &mut table),
+        "mz_frontiers" => frontier_rows(attempt.adapter, catalog, state, &mut table),
+        "mz_node_liveness" => node::liveness(attempt.adapter, state, &mut table),
+        "mz_pooled_replicas" => node::pooled_replicas(state, &mut table),
         "mz_zones" => node::zones(attempt.adapter, &mut table),
         "mz_groups" => node::groups(attempt.adapter, catalog, &mut table),
         "mz_cluster_replica_sizes" => node::replica_sizes(attempt.adapter, &mut table),
         "mz_cluster_leaders" => node::cluster_leaders(attempt.adapter, &mut table),
-        "mz_replica_statuses" => node::replica_statuses(attempt.adapter, &view.state, &mut table),
+        "mz_replica_statuses" => node::replica_statuses(attempt.adapter, state, &mut table),
         "mz_cluster_replica_processes" => node::processes(attempt.adapter, catalog, &mut table),
         "mz_hydration_statuses" => node::hydration(attempt.adapter, catalog, &mut table),
         "mz_relation_sizes" => {
             let maintained = node::maintained_bytes(attempt.adapter, attempt.reports(), catalog);
             system_catalog::size::relation_sizes(ctx, &maintained, &mut table);
         }
-        "mz_source_statuses" => sources::connector_statuses(
-            attempt.adapter,
-            attempt.context,
-            &view.state,
-            false,
-            &mut table,
-        ),
+        "mz_source_statuses" => {
+            sources::connector_statuses(attempt.adapter, attempt.context, state, false, &mut table)
+        }
         "mz_source_statistics" => sources::connector_statistics(
             attempt.adapter,
             attempt.context,
-            &view.state,
+            state,
             false,
             &mut table,
         ),
-        "mz_sink_statuses" => sources::connector_statuses(
-            attempt.adapter,
-            attempt.context,
-            &view.state,
-            true,
-            &mut table,
-        ),
-        "mz_sink_statistics" => sources::connector_statistics(
-            attempt.adapter,
-            attempt.context,
-            &view.state,
-            true,
-            &mut table,
-        ),
+        "mz_sink_statuses" => {
+            sources::connector_statuses(attempt.adapter, attempt.context, state, true, &mut table)
+        }
+        "mz_sink_statistics" => {
+            sources::connector_statistics(attempt.adapter, attempt.context, state, true, &mut table)
+        }
         "mz_dataflow_operators" => operators::operators(attempt, catalog, &mut table)?,
         "mz_dataflow_operator_statistics" => operators::statistics(attempt, catalog, &mut table)?,
         "mz_compute_dependencies" => operators::dependencies(attempt, catalog, &mut table),
         "mz_mesh_links" => node::mesh_links(attempt.adapter, &mut table),
         "mz_server_authority" => {
-            node::server_authority(attempt.adapter, &view.state, &mut table);
+            node::server_authority(attempt.adapter, state, &mut table);
         }
         "pg_sequences" => {
             system_catalog::sequence::pg_sequences(
@@ -277,18 +276,16 @@ fn setting_rows(context: &Context, table: &mut Table) {
 
 /// Frontiers of tables, which every node can read, and of maintained objects, according to the
 /// latest reports of their CLUSTERs' leaders.
-fn frontier_rows(adapter: &Adapter, catalog: &Catalog, view: &TableView, table: &mut Table) {
+fn frontier_rows(adapter: &Adapter, catalog: &Catalog, state: &State, table: &mut Table) {
     for item in catalog.items.values() {
         let Some(shard) = item.shard() else { continue };
         table.add(&[
             ("object_id", Datum::String(&item.id.to_string())),
             (
                 "read_frontier",
-                view.state
-                    .since(shard)
-                    .map_or(Datum::Null, Datum::MzTimestamp),
+                state.since(shard).map_or(Datum::Null, Datum::MzTimestamp),
             ),
-            ("write_frontier", Datum::MzTimestamp(view.state.upper())),
+            ("write_frontier", Datum::MzTimestamp(state.upper())),
         ]);
     }
     let objects = node::served_objects(catalog);

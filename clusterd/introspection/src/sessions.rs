@@ -22,7 +22,7 @@ use system_catalog::table::Table;
 pub(super) const HIDDEN: &str = "<insufficient privilege>";
 
 /// `pg_cancel_backend` and `pg_terminate_backend`.
-pub(crate) async fn signal(attempt: &mut Attempt<'_>, pid: i32, terminate: bool) -> Result<bool> {
+pub async fn signal(attempt: &mut Attempt<'_>, pid: i32, terminate: bool) -> Result<bool> {
     attempt.context.settings.check_no_jwt("signal sessions")?;
     let adapter = attempt.adapter;
     let signalled = match reports::find_session(adapter, pid).await {
