@@ -5,7 +5,7 @@
 //! in front of other sessions' commits.
 //!
 //! The state machine ignores a repeated chunk, and refuses one that comes too early. Requests may
-//! overtake each other, so the leader puts them back in order ([`ChunkOrder`]). Where that fails, as
+//! overtake each other, so the leader puts them back in order (`ChunkOrder`). Where that fails, as
 //! after an election, the sender goes back to the refused chunk.
 
 use super::Env;

@@ -3,7 +3,7 @@
 //! The keys that the optimizer stores with a view come from its plan, in which outer joins and
 //! subqueries have become unions. This proof reads the query as it was written. No plan relies on it.
 //!
-//! Take any two rows of the result. A [`Fact`] says that they agree in something: in a value, NULL
+//! Take any two rows of the result. A `Fact` says that they agree in something: in a value, NULL
 //! being equal to NULL, or in the row of an input that they come from. Each operator adds implications
 //! between facts. The columns are a key if their agreement implies that the two rows are one.
 //!
