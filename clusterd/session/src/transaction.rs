@@ -38,7 +38,7 @@ pub use catalog_changes::CatalogChanges;
 pub use current::{CurrentStatement, Queued};
 pub use snapshot::Snapshot;
 pub use status::{
-    Status, TransactionBlock, controls_transaction, failed_transaction, is_end_of_transaction,
+    BlockStatus, TransactionBlock, controls_transaction, failed_transaction, is_end_of_transaction,
 };
 pub use writes::{
     ROW_BYTES, ShardWrites, Writes, WritesByShard, bytes_of, consolidate, gap, sort_by_row,
@@ -46,7 +46,7 @@ pub use writes::{
 
 /// State of a session's current transaction.
 pub struct Transaction {
-    status: Status,
+    status: BlockStatus,
     snapshot: Snapshot,
     writes: Writes,
     catalog_changes: CatalogChanges,
@@ -63,7 +63,7 @@ pub struct Transaction {
 impl Transaction {
     pub fn new(block: TransactionBlock, read_only: bool) -> Self {
         Transaction {
-            status: Status::new(block, read_only),
+            status: BlockStatus::new(block, read_only),
             snapshot: Snapshot::default(),
             writes: Writes::default(),
             catalog_changes: CatalogChanges::default(),
@@ -143,11 +143,11 @@ impl Transaction {
             .collect()
     }
 
-    pub fn status(&self) -> &Status {
+    pub fn status(&self) -> &BlockStatus {
         &self.status
     }
 
-    pub fn status_mut(&mut self) -> &mut Status {
+    pub fn status_mut(&mut self) -> &mut BlockStatus {
         &mut self.status
     }
 

@@ -1,6 +1,6 @@
 //! Comments on objects.
 
-use crate::Refusal;
+use crate::CatalogOpError;
 use catalog::grants::Grants;
 use catalog::{Catalog, Subject};
 use std::collections::BTreeMap;
@@ -10,9 +10,9 @@ pub fn set_comment(
     catalog: &mut Catalog,
     on: &Subject,
     text: Option<&String>,
-) -> Result<(), Refusal> {
+) -> Result<(), CatalogOpError> {
     if !catalog.has(on) {
-        return Err(Refusal::CatalogMoved);
+        return Err(CatalogOpError::CatalogMoved);
     }
     let comments = Arc::make_mut(&mut catalog.comments);
     match text {

@@ -1,7 +1,7 @@
 //! Secrets and connections; see [`catalog::external`].
 
 use crate::privileges::change_owner;
-use crate::{Ids, Refusal};
+use crate::{AssignedIds, CatalogOpError};
 use catalog::external::External;
 use catalog::{Catalog, Subject};
 use repr::GlobalId;
@@ -10,8 +10,8 @@ use std::sync::Arc;
 pub fn put_external(
     catalog: &mut Catalog,
     external: &Arc<External>,
-    ids: &mut Ids,
-) -> Result<(), Refusal> {
+    ids: &mut AssignedIds,
+) -> Result<(), CatalogOpError> {
     let known = catalog.externals.get(external.id).map(|old| old.owner);
     if known.is_none() {
         ids.take(external.id.0)?;
@@ -24,11 +24,11 @@ pub fn put_external(
         && catalog.can_own(external.owner)
         && external.secrets().all(is_secret);
     if !there {
-        return Err(Refusal::CatalogMoved);
+        return Err(CatalogOpError::CatalogMoved);
     }
     let taken = catalog.externals.by_name(external.schema, &external.name);
     if taken.is_some_and(|taken| taken.id != external.id) {
-        return Err(Refusal::NameTaken {
+        return Err(CatalogOpError::NameTaken {
             name: external.name.clone(),
         });
     }
@@ -40,17 +40,17 @@ pub fn put_external(
 }
 
 /// Nothing that stays may use them.
-pub fn drop_externals(catalog: &mut Catalog, list: &[GlobalId]) -> Result<(), Refusal> {
+pub fn drop_externals(catalog: &mut Catalog, list: &[GlobalId]) -> Result<(), CatalogOpError> {
     let externals = Arc::make_mut(&mut catalog.externals);
     for id in list {
-        externals.remove(*id).ok_or(Refusal::CatalogMoved)?;
+        externals.remove(*id).ok_or(CatalogOpError::CatalogMoved)?;
     }
     let is_used = |id: &GlobalId| {
         catalog.externals.users_of(*id).next().is_some()
             || catalog.items.dependents_of(*id).next().is_some()
     };
     if list.iter().any(is_used) {
-        Err(Refusal::CatalogMoved)
+        Err(CatalogOpError::CatalogMoved)
     } else {
         Ok(())
     }

@@ -1,12 +1,15 @@
 //! Changes of items that concern neither their rows nor their dataflows.
 
-use crate::{Refusal, check_name_is_free};
+use crate::{CatalogOpError, check_name_is_free};
 use catalog::{Catalog, Item};
 use repr::GlobalId;
 use std::sync::Arc;
 
-pub fn rename_item(catalog: &mut Catalog, id: GlobalId, name: &str) -> Result<(), Refusal> {
-    let old = catalog.item(id).cloned().ok_or(Refusal::CatalogMoved)?;
+pub fn rename_item(catalog: &mut Catalog, id: GlobalId, name: &str) -> Result<(), CatalogOpError> {
+    let old = catalog
+        .item(id)
+        .cloned()
+        .ok_or(CatalogOpError::CatalogMoved)?;
     check_name_is_free(catalog.item_by_name(old.schema, name).is_some(), name)?;
     let mut item = Item::clone(&old);
     item.name = name.to_owned();

@@ -7,7 +7,7 @@
 //! those, and the list of all operations.
 //!
 //! The life of one operation: `state` finds it in a transaction, and calls its function with a copy
-//! of the catalog. After a [`Refusal`] the copy may be partly changed, and `state` discards it.
+//! of the catalog. After a [`CatalogOpError`] the copy may be partly changed, and `state` discards it.
 
 #![forbid(unsafe_code)]
 
@@ -28,7 +28,7 @@ use std::collections::BTreeSet;
 
 /// Why an operation was refused. Each variant becomes the outcome of the same name in `state`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum CatalogOpError {
     /// An object was changed or dropped since planning.
     CatalogMoved,
     NameTaken {
@@ -43,23 +43,23 @@ pub enum Refusal {
 
 /// Ids that a transaction assigns. Each must be at least the next id of the catalog before the
 /// transaction, and must be used only once.
-pub struct Ids {
+pub struct AssignedIds {
     first: u64,
     taken: BTreeSet<u64>,
 }
 
-impl Ids {
-    pub fn after(catalog: &Catalog) -> Ids {
-        Ids {
+impl AssignedIds {
+    pub fn after(catalog: &Catalog) -> AssignedIds {
+        AssignedIds {
             first: catalog.next_id,
             taken: BTreeSet::new(),
         }
     }
 
-    pub fn take(&mut self, id: u64) -> Result<(), Refusal> {
+    pub fn take(&mut self, id: u64) -> Result<(), CatalogOpError> {
         // Object ids are OIDs: 32 bits.
         if id < self.first || id > u64::from(u32::MAX) || !self.taken.insert(id) {
-            return Err(Refusal::CatalogMoved);
+            return Err(CatalogOpError::CatalogMoved);
         }
         Ok(())
     }
@@ -70,9 +70,9 @@ impl Ids {
     }
 }
 
-pub fn check_name_is_free(is_taken: bool, name: &str) -> Result<(), Refusal> {
+pub fn check_name_is_free(is_taken: bool, name: &str) -> Result<(), CatalogOpError> {
     if is_taken {
-        Err(Refusal::NameTaken {
+        Err(CatalogOpError::NameTaken {
             name: name.to_owned(),
         })
     } else {
@@ -80,8 +80,8 @@ pub fn check_name_is_free(is_taken: bool, name: &str) -> Result<(), Refusal> {
     }
 }
 
-fn invalid(reason: impl Into<String>) -> Refusal {
-    Refusal::Invalid {
+fn invalid(reason: impl Into<String>) -> CatalogOpError {
+    CatalogOpError::Invalid {
         reason: reason.into(),
     }
 }

@@ -1,6 +1,6 @@
 //! Authentication rules and access tokens; see [`catalog::logins`].
 
-use crate::Refusal;
+use crate::CatalogOpError;
 use catalog::Catalog;
 use catalog::logins::{AccessToken, LoginRule, Logins, TokenHash};
 use repr::DatabaseId;
@@ -10,10 +10,10 @@ pub fn set_login_rule(
     catalog: &mut Catalog,
     number: u32,
     rule: Option<LoginRule>,
-) -> Result<(), Refusal> {
+) -> Result<(), CatalogOpError> {
     let Some(rule) = rule else {
         let removed = logins_mut(catalog).rules.remove(&number);
-        return removed.map(drop).ok_or(Refusal::CatalogMoved);
+        return removed.map(drop).ok_or(CatalogOpError::CatalogMoved);
     };
     let has_role = |id| catalog.role(id).is_some();
     let has_database = |id| catalog.databases.contains_key(&id);
@@ -21,7 +21,7 @@ pub fn set_login_rule(
         && rule.database.is_none_or(has_database)
         && !catalog.logins.rules.contains_key(&number);
     if !fits {
-        return Err(Refusal::CatalogMoved);
+        return Err(CatalogOpError::CatalogMoved);
     }
     logins_mut(catalog).rules.insert(number, rule);
     Ok(())
@@ -31,15 +31,15 @@ pub fn set_access_token(
     catalog: &mut Catalog,
     hash: &TokenHash,
     token: Option<&AccessToken>,
-) -> Result<(), Refusal> {
+) -> Result<(), CatalogOpError> {
     let Some(token) = token else {
         let removed = logins_mut(catalog).tokens.remove(hash);
-        return removed.map(drop).ok_or(Refusal::CatalogMoved);
+        return removed.map(drop).ok_or(CatalogOpError::CatalogMoved);
     };
     let same_name = |(_, other): (_, &AccessToken)| other.name == token.name;
     let is_taken = catalog.logins.tokens_of(token.role).any(same_name);
     if is_taken || !catalog.roles.contains_key(&token.role) {
-        return Err(Refusal::CatalogMoved);
+        return Err(CatalogOpError::CatalogMoved);
     }
     logins_mut(catalog).tokens.insert(*hash, token.clone());
     Ok(())
@@ -49,9 +49,9 @@ pub fn allow_connections(
     catalog: &mut Catalog,
     database: DatabaseId,
     allowed: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), CatalogOpError> {
     if !catalog.databases.contains_key(&database) {
-        return Err(Refusal::CatalogMoved);
+        return Err(CatalogOpError::CatalogMoved);
     }
     if allowed {
         logins_mut(catalog).closed.remove(&database)

@@ -2,7 +2,7 @@
 
 use crate::privileges::change_owner;
 use crate::temporary::temporary_mut;
-use crate::{Ids, Refusal, check_name_is_free, invalid};
+use crate::{AssignedIds, CatalogOpError, check_name_is_free, invalid};
 use catalog::{Catalog, Database, Schema, Subject};
 use repr::{DatabaseId, SchemaId};
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use std::sync::Arc;
 pub fn create_database(
     catalog: &mut Catalog,
     database: &Database,
-    ids: &mut Ids,
-) -> Result<(), Refusal> {
+    ids: &mut AssignedIds,
+) -> Result<(), CatalogOpError> {
     ids.take(database.id.0)?;
     check_name_is_free(
         catalog.database_by_name(&database.name).is_some(),
@@ -23,7 +23,11 @@ pub fn create_database(
     Ok(())
 }
 
-pub fn create_schema(catalog: &mut Catalog, schema: &Schema, ids: &mut Ids) -> Result<(), Refusal> {
+pub fn create_schema(
+    catalog: &mut Catalog,
+    schema: &Schema,
+    ids: &mut AssignedIds,
+) -> Result<(), CatalogOpError> {
     ids.take(schema.id.0)?;
     check_name_is_free(
         catalog
@@ -32,17 +36,19 @@ pub fn create_schema(catalog: &mut Catalog, schema: &Schema, ids: &mut Ids) -> R
         &schema.name,
     )?;
     if !catalog.databases.contains_key(&schema.database) || !catalog.can_own(schema.owner) {
-        return Err(Refusal::CatalogMoved);
+        return Err(CatalogOpError::CatalogMoved);
     }
     catalog.schemas.insert(schema.id, Arc::new(schema.clone()));
     Ok(())
 }
 
-pub fn update_schema(catalog: &mut Catalog, schema: &Schema) -> Result<(), Refusal> {
+pub fn update_schema(catalog: &mut Catalog, schema: &Schema) -> Result<(), CatalogOpError> {
     let schemas = &catalog.schemas;
-    let old = schemas.get(&schema.id).ok_or(Refusal::CatalogMoved)?;
+    let old = schemas
+        .get(&schema.id)
+        .ok_or(CatalogOpError::CatalogMoved)?;
     if old.database != schema.database || !catalog.can_own(schema.owner) {
-        return Err(Refusal::CatalogMoved);
+        return Err(CatalogOpError::CatalogMoved);
     }
     if old.name != schema.name {
         let taken = catalog.schema_by_name(schema.database, &schema.name);
@@ -55,9 +61,11 @@ pub fn update_schema(catalog: &mut Catalog, schema: &Schema) -> Result<(), Refus
     Ok(())
 }
 
-pub fn update_database(catalog: &mut Catalog, database: &Database) -> Result<(), Refusal> {
+pub fn update_database(catalog: &mut Catalog, database: &Database) -> Result<(), CatalogOpError> {
     let databases = &catalog.databases;
-    let old = databases.get(&database.id).ok_or(Refusal::CatalogMoved)?;
+    let old = databases
+        .get(&database.id)
+        .ok_or(CatalogOpError::CatalogMoved)?;
     if old.name != database.name {
         let taken = catalog.database_by_name(&database.name);
         check_name_is_free(taken.is_some(), &database.name)?;
@@ -67,7 +75,7 @@ pub fn update_database(catalog: &mut Catalog, database: &Database) -> Result<(),
     Ok(())
 }
 
-pub fn drop_schema(catalog: &mut Catalog, id: SchemaId) -> Result<(), Refusal> {
+pub fn drop_schema(catalog: &mut Catalog, id: SchemaId) -> Result<(), CatalogOpError> {
     let has_types = catalog.types.iter().any(|ty| ty.schema == id);
     let has_secrets = catalog.externals.iter().any(|s| s.schema == id);
     if has_types
@@ -78,19 +86,19 @@ pub fn drop_schema(catalog: &mut Catalog, id: SchemaId) -> Result<(), Refusal> {
         return Err(invalid(format!("{id} is not empty")));
     }
     let schemas = &mut catalog.schemas;
-    let gone = schemas.remove(&id).ok_or(Refusal::CatalogMoved)?;
+    let gone = schemas.remove(&id).ok_or(CatalogOpError::CatalogMoved)?;
     if gone.is_temporary() {
         temporary_mut(catalog).forget_schema(id);
     }
     Ok(())
 }
 
-pub fn drop_database(catalog: &mut Catalog, id: DatabaseId) -> Result<(), Refusal> {
+pub fn drop_database(catalog: &mut Catalog, id: DatabaseId) -> Result<(), CatalogOpError> {
     if catalog.schemas.values().any(|schema| schema.database == id) {
         return Err(invalid(format!("{id} is not empty")));
     }
     Arc::make_mut(&mut catalog.settings).forget_database(id);
     Arc::make_mut(&mut catalog.logins).forget_database(id);
     let gone = catalog.databases.remove(&id);
-    gone.map(drop).ok_or(Refusal::CatalogMoved)
+    gone.map(drop).ok_or(CatalogOpError::CatalogMoved)
 }

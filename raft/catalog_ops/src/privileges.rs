@@ -1,15 +1,19 @@
 //! Privileges, owners and policies.
 
-use crate::{Ids, Refusal, invalid};
+use crate::{AssignedIds, CatalogOpError, invalid};
 use catalog::grants::{DefaultsOf, Grant};
 use catalog::security::RelationSecurity;
 use catalog::{Catalog, Subject};
 use repr::{GlobalId, RoleId};
 use std::sync::Arc;
 
-pub fn set_grants(catalog: &mut Catalog, on: Subject, grants: &[Grant]) -> Result<(), Refusal> {
+pub fn set_grants(
+    catalog: &mut Catalog,
+    on: Subject,
+    grants: &[Grant],
+) -> Result<(), CatalogOpError> {
     if !catalog.has(&on) || !are_roles(catalog, grants) {
-        return Err(Refusal::CatalogMoved);
+        return Err(CatalogOpError::CatalogMoved);
     }
     let all = Arc::make_mut(&mut catalog.grants);
     all.set(on, grants.to_vec());
@@ -20,11 +24,11 @@ pub fn set_security(
     catalog: &mut Catalog,
     relation: GlobalId,
     security: &RelationSecurity,
-    ids: &mut Ids,
-) -> Result<(), Refusal> {
+    ids: &mut AssignedIds,
+) -> Result<(), CatalogOpError> {
     let mut roles = security.policies.iter().flat_map(|policy| &policy.roles);
     if catalog.item(relation).is_none() || roles.any(|role| catalog.role(*role).is_none()) {
-        return Err(Refusal::CatalogMoved);
+        return Err(CatalogOpError::CatalogMoved);
     }
     let old = &catalog.security_of(relation).policies;
     for policy in &security.policies {
@@ -36,13 +40,13 @@ pub fn set_security(
     Ok(())
 }
 
-pub fn set_owner(catalog: &mut Catalog, on: Subject, owner: RoleId) -> Result<(), Refusal> {
-    let old = catalog.owner_of(&on).ok_or(Refusal::CatalogMoved)?;
+pub fn set_owner(catalog: &mut Catalog, on: Subject, owner: RoleId) -> Result<(), CatalogOpError> {
+    let old = catalog.owner_of(&on).ok_or(CatalogOpError::CatalogMoved)?;
     if !matches!(on, Subject::Database(_) | Subject::Cluster(_)) {
         return Err(invalid("its owner is part of the object"));
     }
     if !catalog.has(&on) || !catalog.can_own(owner) {
-        return Err(Refusal::CatalogMoved);
+        return Err(CatalogOpError::CatalogMoved);
     }
     change_owner(catalog, on, old, owner);
     Arc::make_mut(&mut catalog.grants).set_owner(on, owner);
@@ -53,11 +57,11 @@ pub fn set_default_grants(
     catalog: &mut Catalog,
     of: DefaultsOf,
     grants: Option<&[Grant]>,
-) -> Result<(), Refusal> {
+) -> Result<(), CatalogOpError> {
     let has_schema = of.schema.is_none_or(|id| catalog.schemas.contains_key(&id));
     let has_creator = catalog.can_own(of.creator);
     if !has_schema || !has_creator || !are_roles(catalog, grants.unwrap_or_default()) {
-        return Err(Refusal::CatalogMoved);
+        return Err(CatalogOpError::CatalogMoved);
     }
     let all = Arc::make_mut(&mut catalog.grants);
     all.set_defaults(of, grants.map(<[Grant]>::to_vec));

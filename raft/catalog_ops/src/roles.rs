@@ -1,14 +1,18 @@
 //! Roles, their memberships, and the settings of new sessions.
 
 use crate::logins::logins_mut;
-use crate::{Ids, Refusal, check_name_is_free, invalid};
+use crate::{AssignedIds, CatalogOpError, check_name_is_free, invalid};
 use catalog::access::{Membership, RoleDetails};
 use catalog::settings::{SettingsOf, Values};
 use catalog::{Catalog, Role};
 use repr::RoleId;
 use std::sync::Arc;
 
-pub fn create_role(catalog: &mut Catalog, role: &Role, ids: &mut Ids) -> Result<(), Refusal> {
+pub fn create_role(
+    catalog: &mut Catalog,
+    role: &Role,
+    ids: &mut AssignedIds,
+) -> Result<(), CatalogOpError> {
     ids.take(role.id.0)?;
     check_name_is_free(catalog.role_by_name(&role.name).is_some(), &role.name)?;
     catalog.roles.insert(role.id, Arc::new(role.clone()));
@@ -19,9 +23,9 @@ pub fn set_role(
     catalog: &mut Catalog,
     role: &Role,
     details: &Arc<RoleDetails>,
-) -> Result<(), Refusal> {
+) -> Result<(), CatalogOpError> {
     let old = catalog.roles.get(&role.id);
-    if old.ok_or(Refusal::CatalogMoved)?.name != role.name {
+    if old.ok_or(CatalogOpError::CatalogMoved)?.name != role.name {
         check_name_is_free(catalog.role_by_name(&role.name).is_some(), &role.name)?;
     }
     catalog.roles.insert(role.id, Arc::new(role.clone()));
@@ -37,9 +41,9 @@ pub fn set_membership(
     member: RoleId,
     of: RoleId,
     terms: Option<Membership>,
-) -> Result<(), Refusal> {
+) -> Result<(), CatalogOpError> {
     if !catalog.can_own(member) || catalog.role(of).is_none() {
-        return Err(Refusal::CatalogMoved);
+        return Err(CatalogOpError::CatalogMoved);
     }
     if terms.is_some() && catalog.access.roles_of(of).contains(&member) {
         return Err(invalid(format!("{of} is a member of {member}")));
@@ -49,7 +53,7 @@ pub fn set_membership(
     Ok(())
 }
 
-pub fn drop_role(catalog: &mut Catalog, id: RoleId) -> Result<(), Refusal> {
+pub fn drop_role(catalog: &mut Catalog, id: RoleId) -> Result<(), CatalogOpError> {
     let owns = catalog.items.values().any(|item| item.owner == id)
         || catalog.types.iter().any(|ty| ty.owner == id)
         || catalog.functions.iter().any(|f| f.owner == id)
@@ -63,7 +67,10 @@ pub fn drop_role(catalog: &mut Catalog, id: RoleId) -> Result<(), Refusal> {
     if owns || catalog.schemas.values().any(|schema| schema.owner == id) {
         return Err(invalid(format!("{id} owns objects")));
     }
-    catalog.roles.remove(&id).ok_or(Refusal::CatalogMoved)?;
+    catalog
+        .roles
+        .remove(&id)
+        .ok_or(CatalogOpError::CatalogMoved)?;
     Arc::make_mut(&mut catalog.access).forget(id);
     Arc::make_mut(&mut catalog.settings).forget_role(id);
     Arc::make_mut(&mut catalog.logins).forget_role(id);
@@ -74,11 +81,11 @@ pub fn set_settings(
     catalog: &mut Catalog,
     of: &SettingsOf,
     values: &Values,
-) -> Result<(), Refusal> {
+) -> Result<(), CatalogOpError> {
     let has_database = |id| catalog.databases.contains_key(&id);
     let has_role = |id| catalog.roles.contains_key(&id);
     if !of.database.is_none_or(has_database) || !of.role.is_none_or(has_role) {
-        return Err(Refusal::CatalogMoved);
+        return Err(CatalogOpError::CatalogMoved);
     }
     Arc::make_mut(&mut catalog.settings).set(*of, values.clone());
     Ok(())

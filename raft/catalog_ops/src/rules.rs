@@ -2,7 +2,7 @@
 
 use crate::items::raise_item_version;
 use crate::temporary::outlives;
-use crate::{Ids, Refusal};
+use crate::{AssignedIds, CatalogOpError};
 use catalog::rules::{ForeignKey, Rule, Rules};
 use catalog::{Catalog, ItemKind, Table};
 use repr::{Feature, GlobalId};
@@ -13,22 +13,22 @@ pub fn set_rules(
     catalog: &mut Catalog,
     table: GlobalId,
     rules: &[Rule],
-    ids: &mut Ids,
-) -> Result<(), Refusal> {
+    ids: &mut AssignedIds,
+) -> Result<(), CatalogOpError> {
     let before = &catalog.rules;
     // Other relations only have rules of their indexes, webhooks a TTL, and sources their settings.
     let fits_others = rules.iter().all(|rule| {
         rule.index().is_some() || rule.as_ttl().is_some() || rule.as_source_settings().is_some()
     });
     if as_table(catalog, table).is_none() && !(fits_others && catalog.item(table).is_some()) {
-        return Err(Refusal::CatalogMoved);
+        return Err(CatalogOpError::CatalogMoved);
     }
     let known: BTreeSet<GlobalId> = constraint_ids(before.of(table)).collect();
     let mut new = constraint_ids(rules).filter(|id| !known.contains(id));
     new.try_for_each(|id| ids.take(id.0))?;
     let keys: Vec<&ForeignKey> = rules.iter().filter_map(Rule::as_foreign_key).collect();
     if !keys.iter().all(|key| has_referenced(catalog, table, key)) {
-        return Err(Refusal::CatalogMoved);
+        return Err(CatalogOpError::CatalogMoved);
     }
     changed_by_rules(catalog, table, rules)
         .into_iter()
@@ -65,7 +65,7 @@ pub fn changed_by_rules(catalog: &Catalog, table: GlobalId, rules: &[Rule]) -> B
 }
 
 /// Removes the rules of dropped items. Refused if a table that is left refers to one of them.
-pub fn forget_rules_of(catalog: &mut Catalog, dropped: &[GlobalId]) -> Result<(), Refusal> {
+pub fn forget_rules_of(catalog: &mut Catalog, dropped: &[GlobalId]) -> Result<(), CatalogOpError> {
     if catalog.rules.is_empty() {
         return Ok(());
     }
@@ -86,7 +86,7 @@ pub fn forget_rules_of(catalog: &mut Catalog, dropped: &[GlobalId]) -> Result<()
     }
     let is_needed = |id: &GlobalId| rules.references_to(*id).next().is_some();
     if dropped.iter().any(is_needed) {
-        Err(Refusal::CatalogMoved)
+        Err(CatalogOpError::CatalogMoved)
     } else {
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! The schemas of temporary objects, and ON COMMIT.
 
 use crate::namespaces::create_schema;
-use crate::{Ids, Refusal};
+use crate::{AssignedIds, CatalogOpError};
 use catalog::session::Session;
 use catalog::temporary::{OnCommit, Temporary};
 use catalog::{Catalog, Item, ItemKind, Schema};
@@ -12,10 +12,10 @@ pub fn create_temporary_schema(
     catalog: &mut Catalog,
     schema: &Schema,
     session: Session,
-    ids: &mut Ids,
-) -> Result<(), Refusal> {
+    ids: &mut AssignedIds,
+) -> Result<(), CatalogOpError> {
     if !schema.is_temporary() {
-        return Err(Refusal::Invalid {
+        return Err(CatalogOpError::Invalid {
             reason: format!("{} is not named like a temporary schema", schema.id),
         });
     }
@@ -23,7 +23,7 @@ pub fn create_temporary_schema(
     if temporary_mut(catalog).begin(session, schema.id) {
         Ok(())
     } else {
-        Err(Refusal::CatalogMoved)
+        Err(CatalogOpError::CatalogMoved)
     }
 }
 
@@ -31,11 +31,11 @@ pub fn set_on_commit(
     catalog: &mut Catalog,
     table: GlobalId,
     action: OnCommit,
-) -> Result<(), Refusal> {
-    let item = catalog.item(table).ok_or(Refusal::CatalogMoved)?;
+) -> Result<(), CatalogOpError> {
+    let item = catalog.item(table).ok_or(CatalogOpError::CatalogMoved)?;
     let is_table = matches!(item.kind, ItemKind::Table(_));
     if !is_table || catalog.temporary_schema_of(item).is_none() {
-        return Err(Refusal::Invalid {
+        return Err(CatalogOpError::Invalid {
             reason: format!("{table} is not a temporary table"),
         });
     }

@@ -2,7 +2,7 @@
 
 use crate::items::raise_item_version;
 use crate::privileges::change_owner;
-use crate::{Ids, Refusal};
+use crate::{AssignedIds, CatalogOpError};
 use catalog::rules::Rule;
 use catalog::types::{TypeKind, UserType};
 use catalog::{Catalog, Subject};
@@ -13,8 +13,8 @@ use std::sync::Arc;
 pub fn create_type(
     catalog: &mut Catalog,
     ty: &Arc<UserType>,
-    ids: &mut Ids,
-) -> Result<(), Refusal> {
+    ids: &mut AssignedIds,
+) -> Result<(), CatalogOpError> {
     ty.ids().iter().try_for_each(|id| ids.take(id.0))?;
     check_type(catalog, ty)?;
     Arc::make_mut(&mut catalog.types).put(Arc::clone(ty));
@@ -24,9 +24,12 @@ pub fn create_type(
 pub fn change_type(
     catalog: &mut Catalog,
     ty: &Arc<UserType>,
-    ids: &mut Ids,
-) -> Result<(), Refusal> {
-    let old = catalog.types.get(ty.id).ok_or(Refusal::CatalogMoved)?;
+    ids: &mut AssignedIds,
+) -> Result<(), CatalogOpError> {
+    let old = catalog
+        .types
+        .get(ty.id)
+        .ok_or(CatalogOpError::CatalogMoved)?;
     let stays = match (&old.kind, &ty.kind) {
         (TypeKind::Enum(old), TypeKind::Enum(new)) => {
             (old.oid, old.array_oid) == (new.oid, new.array_oid)
@@ -41,7 +44,7 @@ pub fn change_type(
         (_, _) => false,
     };
     if !stays || old.array != ty.array {
-        return Err(Refusal::CatalogMoved);
+        return Err(CatalogOpError::CatalogMoved);
     }
     let known: BTreeSet<GlobalId> = old.ids().into_iter().collect();
     let is_new = |id: &GlobalId| !known.contains(id);
@@ -82,7 +85,7 @@ fn raise_tables_of(catalog: &mut Catalog, domain: GlobalId) {
 }
 
 /// The objects that the type refers to must exist, and the type's name must be free.
-fn check_type(catalog: &Catalog, ty: &UserType) -> Result<(), Refusal> {
+fn check_type(catalog: &Catalog, ty: &UserType) -> Result<(), CatalogOpError> {
     let over = ty.as_domain().and_then(|domain| domain.over);
     let is_whole = ty.as_composite().is_none_or(|ty| {
         let count = ty.types.len();
@@ -93,11 +96,11 @@ fn check_type(catalog: &Catalog, ty: &UserType) -> Result<(), Refusal> {
         && is_whole
         && over.is_none_or(|id| id != ty.id && catalog.types.get(id).is_some());
     if !there {
-        return Err(Refusal::CatalogMoved);
+        return Err(CatalogOpError::CatalogMoved);
     }
     let taken = catalog.types.by_name(ty.schema, &ty.name);
     if taken.is_some_and(|taken| taken.id != ty.id) {
-        Err(Refusal::NameTaken {
+        Err(CatalogOpError::NameTaken {
             name: ty.name.clone(),
         })
     } else {
@@ -105,10 +108,10 @@ fn check_type(catalog: &Catalog, ty: &UserType) -> Result<(), Refusal> {
     }
 }
 
-pub fn drop_types(catalog: &mut Catalog, list: &[GlobalId]) -> Result<(), Refusal> {
+pub fn drop_types(catalog: &mut Catalog, list: &[GlobalId]) -> Result<(), CatalogOpError> {
     let types = Arc::make_mut(&mut catalog.types);
     for id in list {
-        types.remove(*id).ok_or(Refusal::CatalogMoved)?;
+        types.remove(*id).ok_or(CatalogOpError::CatalogMoved)?;
     }
     let is_gone = |id: GlobalId| list.contains(&id);
     let in_column = |id: &GlobalId| catalog.items.values().any(|item| item.has_type(id.oid()));
@@ -121,7 +124,7 @@ pub fn drop_types(catalog: &mut Catalog, list: &[GlobalId]) -> Result<(), Refusa
             .iter()
             .any(|(_, rules)| rules.iter().any(in_rule));
     if is_used {
-        Err(Refusal::CatalogMoved)
+        Err(CatalogOpError::CatalogMoved)
     } else {
         Ok(())
     }

@@ -310,13 +310,13 @@ impl World {
                 assert!(ready.is_empty(), "{} is not placed", cluster.name);
                 continue;
             };
-            let processes = catalog.processes_of(cluster.id) as usize;
+            let processes = cluster.processes as usize;
             let replicas = placement.replicas.keys();
             let replicas: Vec<&[NodeId]> = replicas
                 .map(|id| state.members().replica_nodes(cluster.id, *id))
                 .collect();
             let hosts = replicas.concat();
-            let allowed = |node: &NodeId| catalog.allows(cluster.id, *node);
+            let allowed = |node: &NodeId| cluster.allows(*node);
             let takers = ready.iter().filter(|node| allowed(node));
             let free = takers.filter(|node| !hosts.contains(node)).count();
             let mut distinct = hosts.clone();

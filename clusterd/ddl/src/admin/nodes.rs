@@ -318,7 +318,7 @@ fn check_not_alone(state: &State, id: NodeId) -> Result<()> {
 fn check_enough_remain(state: &State, id: NodeId) -> Result<()> {
     let catalog = state.catalog();
     for cluster in catalog.clusters.values() {
-        let processes = catalog.processes_of(cluster.id) as usize;
+        let processes = cluster.processes as usize;
         let leaving = state
             .members()
             .leaving(cluster.id)
@@ -333,7 +333,7 @@ fn check_enough_remain(state: &State, id: NodeId) -> Result<()> {
         let others = state
             .members()
             .core_nodes()
-            .filter(|node| node.id != id && catalog.allows(cluster.id, node.id));
+            .filter(|node| node.id != id && cluster.allows(node.id));
         if processes > 1
             && is_host
             && catalog.pool_size(cluster.id).is_none()

@@ -145,7 +145,7 @@ impl DesiredPlacement {
                 // placement.
                 .take(usize::from(
                     alone
-                        && state.catalog().processes_of(cluster.id) == 1
+                        && cluster.processes == 1
                         && state.catalog().pool_size(cluster.id).is_none(),
                 ))
                 .map(here)

@@ -40,7 +40,7 @@ impl BlockState {
 
 /// The characteristics of a transaction, and how far its block has come.
 #[derive(Clone)]
-pub struct Status {
+pub struct BlockStatus {
     block: BlockState,
     is_read_only: bool,
     /// Each statement gets a new read point, and the reads of queries are not checked at commit.
@@ -54,9 +54,9 @@ pub struct Status {
     is_script: bool,
 }
 
-impl Status {
-    pub(super) fn new(block: TransactionBlock, is_read_only: bool) -> Status {
-        Status {
+impl BlockStatus {
+    pub(super) fn new(block: TransactionBlock, is_read_only: bool) -> BlockStatus {
+        BlockStatus {
             block: BlockState::new(block),
             is_read_only,
             is_read_committed: false,
@@ -66,8 +66,8 @@ impl Status {
         }
     }
 
-    pub(super) fn copy_for_retry(&self) -> Status {
-        Status {
+    pub(super) fn copy_for_retry(&self) -> BlockStatus {
+        BlockStatus {
             block: BlockState::new(self.block()),
             is_script: false,
             ..self.clone()

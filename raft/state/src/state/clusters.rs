@@ -2,7 +2,7 @@
 
 use catalog::size::ClusterSize;
 use catalog::{Cluster, ClusterDefinition, PROCESSES_MAX};
-use catalog_ops::{Ids, check_name_is_free};
+use catalog_ops::{AssignedIds, check_name_is_free};
 use repr::{ClusterId, NodeId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ impl State {
     pub(super) fn create_cluster(
         &mut self,
         cluster: &ClusterDefinition,
-        ids: &mut Ids,
+        ids: &mut AssignedIds,
     ) -> Result<(), Outcome> {
         ids.take(cluster.id.0)?;
         check_name_is_free(

@@ -11,18 +11,18 @@ use table_engine::shard::{KeySpace, Shard};
 use super::{State, THRESHOLDS};
 use crate::command::{CatalogOp, Outcome};
 use catalog::{Catalog, Item, ItemKind, KeyConstraint, Plan, Sequence, Subject, Table};
-use catalog_ops::{Ids, Refusal, check_name_is_free};
+use catalog_ops::{AssignedIds, CatalogOpError, check_name_is_free};
 use catalog_ops::{
     comments, externals, functions, items, logins, namespaces, privileges, roles, rules, temporary,
     types,
 };
 
-impl From<Refusal> for Outcome {
-    fn from(refusal: Refusal) -> Outcome {
+impl From<CatalogOpError> for Outcome {
+    fn from(refusal: CatalogOpError) -> Outcome {
         match refusal {
-            Refusal::CatalogMoved => Outcome::CatalogMoved,
-            Refusal::NameTaken { name } => Outcome::NameTaken { name },
-            Refusal::Invalid { reason } => Outcome::Invalid { reason },
+            CatalogOpError::CatalogMoved => Outcome::CatalogMoved,
+            CatalogOpError::NameTaken { name } => Outcome::NameTaken { name },
+            CatalogOpError::Invalid { reason } => Outcome::Invalid { reason },
         }
     }
 }
@@ -35,7 +35,7 @@ pub(super) fn invalid(reason: impl Into<String>) -> Outcome {
 
 impl State {
     pub(super) fn catalog_ops(&mut self, ops: &[CatalogOp], ts: Timestamp) -> Result<(), Outcome> {
-        let mut ids = Ids::after(&self.catalog);
+        let mut ids = AssignedIds::after(&self.catalog);
         ops.iter()
             .try_for_each(|op| self.catalog_op(op, ts, &mut ids))?;
         if !ops.iter().any(CatalogOp::changes_catalog) {
@@ -67,7 +67,12 @@ impl State {
         Arc::make_mut(&mut self.catalog)
     }
 
-    fn catalog_op(&mut self, op: &CatalogOp, ts: Timestamp, ids: &mut Ids) -> Result<(), Outcome> {
+    fn catalog_op(
+        &mut self,
+        op: &CatalogOp,
+        ts: Timestamp,
+        ids: &mut AssignedIds,
+    ) -> Result<(), Outcome> {
         match op {
             CatalogOp::CreateDatabase(database) => {
                 namespaces::create_database(self.catalog_mut(), database, ids)?
@@ -192,7 +197,12 @@ impl State {
         Ok(())
     }
 
-    fn create_item(&mut self, item: &Item, ts: Timestamp, ids: &mut Ids) -> Result<(), Outcome> {
+    fn create_item(
+        &mut self,
+        item: &Item,
+        ts: Timestamp,
+        ids: &mut AssignedIds,
+    ) -> Result<(), Outcome> {
         ids.take(item.id.0)?;
         self.check_references(item)?;
         check_name_is_free(
@@ -260,7 +270,7 @@ impl State {
         arity: usize,
         spaces: Vec<KeySpace>,
         ts: Timestamp,
-        ids: &mut Ids,
+        ids: &mut AssignedIds,
     ) -> Result<(), Outcome> {
         if id.0 != item.id.0 {
             ids.take(id.0)?;
@@ -321,7 +331,7 @@ impl State {
         added: &Row,
         filled: Option<Timestamp>,
         ts: Timestamp,
-        ids: &mut Ids,
+        ids: &mut AssignedIds,
     ) -> Result<(), Outcome> {
         let old = self
             .catalog

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use catalog_ops::Ids;
+use catalog_ops::AssignedIds;
 use repr::{GlobalId, Timestamp};
 
 use super::State;
@@ -22,7 +22,7 @@ impl State {
         session: Session,
         replacement: &Replacement,
         ts: Timestamp,
-        ids: &mut Ids,
+        ids: &mut AssignedIds,
     ) -> Result<(), Outcome> {
         let mut replacement = replacement.clone();
         for (item, next) in &mut replacement.plans {

@@ -129,7 +129,7 @@ impl NodeRemovalWaiter<'_> {
         let fits = |cluster: &Cluster| {
             let others = takers(state, cluster).filter(|node| *node != id);
             state.members().is_sized_by_nodes(cluster.id)
-                && others.count() >= processes(state, cluster)
+                && others.count() >= cluster.processes as usize
         };
         let clusters = state.catalog().clusters.values();
         let stay = clusters.filter(|cluster| {
@@ -149,7 +149,7 @@ impl NodeRemovalWaiter<'_> {
             let is_free = replica_on(state, cluster, *node).is_none_or(|other| other == replica);
             *node != id && is_free && self.answers(*node)
         });
-        state.members().is_pool_node(id) || free.count() >= processes(state, cluster)
+        state.members().is_pool_node(id) || free.count() >= cluster.processes as usize
     }
 
     pub(super) fn answers(&self, id: NodeId) -> bool {
@@ -255,7 +255,7 @@ impl NodeRemovalWaiter<'_> {
 fn takers<'a>(state: &'a State, cluster: &'a Cluster) -> impl Iterator<Item = NodeId> + 'a {
     let nodes = state.members().core_nodes().filter(|node| {
         let active = node.status == NodeStatus::Active && node.incarnation > 0;
-        active && state.catalog().allows(cluster.id, node.id)
+        active && cluster.allows(node.id)
     });
     nodes.map(|node| node.id)
 }
@@ -269,10 +269,6 @@ fn replica_on(state: &State, cluster: &Cluster, id: NodeId) -> Option<ReplicaId>
             .replica_nodes(cluster.id, *replica)
             .contains(&id)
     })
-}
-
-fn processes(state: &State, cluster: &Cluster) -> usize {
-    state.catalog().processes_of(cluster.id) as usize
 }
 
 /// Describes the CLUSTER's group if the node may be a member of it.
