@@ -31,7 +31,7 @@ use syntax::ast::ExplainFormat;
 /// A planned statement, by kind. Each kind is run by one module.
 // Shared behind an `Arc` once it is compiled: the size of the largest does not matter.
 #[allow(clippy::large_enum_variant)]
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Debug, PartialEq)]
 pub enum Plan {
     Query(QueryPlan),
     Write(WritePlan),
@@ -43,6 +43,23 @@ pub enum Plan {
         tag: String,
         notices: Vec<Notice>,
     },
+}
+
+// A derived `clone` is inline, so each crate that calls it would compile the clones of all plans.
+impl Clone for Plan {
+    fn clone(&self) -> Plan {
+        match self {
+            Plan::Query(plan) => Plan::Query(plan.clone()),
+            Plan::Write(plan) => Plan::Write(plan.clone()),
+            Plan::Ddl(plan) => Plan::Ddl(plan.clone()),
+            Plan::Control(plan) => Plan::Control(plan.clone()),
+            Plan::Admin(plan) => Plan::Admin(plan.clone()),
+            Plan::NoOp { tag, notices } => Plan::NoOp {
+                tag: tag.clone(),
+                notices: notices.clone(),
+            },
+        }
+    }
 }
 
 impl Plan {

@@ -44,23 +44,25 @@ pub enum HttpError {
 
 /// Fetches a small document whose origin matters, such as the keys of a token issuer. So the server
 /// needs a certificate that the system trusts, unless it is on this machine.
-pub async fn get(url: &str, guard: &AddressFilter) -> Result<Bytes, HttpError> {
-    let url = HttpUrl::parse(url)?;
-    let addresses = url.addresses(guard).await?;
-    if !url.is_encrypted && !addresses.iter().all(|address| address.ip().is_loopback()) {
-        return Err(HttpError::Unencrypted);
-    }
-    let mut connection = url.connect(&addresses, None).await?;
-    let response = connection
-        .send(
-            url.request(Method::GET).header(ACCEPT, "application/json"),
-            Bytes::new(),
-        )
-        .await?;
-    if response.status() != StatusCode::OK {
-        return Err(HttpError::Status(response.status()));
-    }
-    connection.read_body(response).await
+pub fn get<'a>(url: &'a str, guard: &'a AddressFilter) -> BoxFuture<'a, Result<Bytes, HttpError>> {
+    Box::pin(async move {
+        let url = HttpUrl::parse(url)?;
+        let addresses = url.addresses(guard).await?;
+        if !url.is_encrypted && !addresses.iter().all(|address| address.ip().is_loopback()) {
+            return Err(HttpError::Unencrypted);
+        }
+        let mut connection = url.connect(&addresses, None).await?;
+        let response = connection
+            .send(
+                url.request(Method::GET).header(ACCEPT, "application/json"),
+                Bytes::new(),
+            )
+            .await?;
+        if response.status() != StatusCode::OK {
+            return Err(HttpError::Status(response.status()));
+        }
+        connection.read_body(response).await
+    })
 }
 
 /// A URL with the scheme `http` or `https`, and without a user. It may contain a secret.

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use host::Clock;
+use host::{BoxFuture, Clock};
 
 use super::inspect::{Found, number, one, text};
 use super::runner_lock::{LOCK_ATTEMPTS, RunnerLock};
@@ -229,15 +229,17 @@ fn end_of_timeline(history: &str, timeline: u32) -> Option<Lsn> {
 ///
 /// # Errors
 /// If the server cannot be reached or does not drop it.
-pub async fn drop_slot(
-    upstream: &Upstream,
-    slot: &str,
-    clock: &Arc<dyn Clock>,
-) -> Result<(), Error> {
-    let mut connection = Connection::open(upstream, Purpose::Replication, clock).await?;
-    take(&mut connection, slot, None).await?;
-    end_temporary(&mut connection, slot).await?;
-    drop_existing(&mut connection, slot).await
+pub fn drop_slot<'a>(
+    upstream: &'a Upstream,
+    slot: &'a str,
+    clock: &'a Arc<dyn Clock>,
+) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move {
+        let mut connection = Connection::open(upstream, Purpose::Replication, clock).await?;
+        take(&mut connection, slot, None).await?;
+        end_temporary(&mut connection, slot).await?;
+        drop_existing(&mut connection, slot).await
+    })
 }
 
 #[cfg(test)]
