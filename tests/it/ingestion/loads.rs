@@ -1,7 +1,7 @@
 //! Large writes and tables on disk, together with other features.
 
 use crate::concurrency::write_locks::{OK, after_wait};
-use crate::support::node::{Node, all, column, run};
+use crate::support::node::{Node, all, column, run, run_alone};
 use crate::support::part_checks::{files_in, small_parts};
 
 fn on_disk() -> Node {
@@ -272,7 +272,7 @@ fn indexes_of_a_table_that_outgrows_memory_are_read_from_disk() {
 #[ignore = "slow"]
 #[cfg(target_os = "linux")]
 fn wide_rows_are_sorted_and_cascaded_within_the_memory_limit() {
-    run(async {
+    run_alone(async {
         let node = Node::start_with(|launch| launch.args(&["--memory-limit", "256MB"]));
         let sql = node.sql().await;
         all(&sql, &[

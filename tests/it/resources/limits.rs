@@ -8,7 +8,7 @@ use harness::sql::error_text;
 use harness::wire::{Raw, cstr, frame};
 
 use crate::support::mesh::{form, sessions};
-use crate::support::node::{Node, column, run, run_alone};
+use crate::support::node::{Node, alone, column, run, run_alone};
 
 /// What a bomb may come to: the answer, "too complex" / "too big", a syntax error, or out of memory
 /// for the statement.
@@ -442,6 +442,7 @@ fn long_statements_below_the_limit_work() {
 #[test]
 #[ignore = "slow"]
 fn answers_that_nobody_reads_are_not_gathered_in_memory() {
+    let _alone = alone();
     let node = Node::start();
     let mut raw = Raw::session(node.server.sql_addr()).expect("a session");
     let columns: Vec<_> = (0..1600)
@@ -498,7 +499,7 @@ fn a_call_that_would_be_too_much_is_refused() {
     const MEMORY_MAX: u64 = 1536 << 20;
     const TOO_LARGE: &[&str] = &["54000"];
     const TOO_MUCH: &[&str] = &["53200", "54000"];
-    run(async {
+    run_alone(async {
         let node = Node::start();
         let sql = node
             .sql_after(

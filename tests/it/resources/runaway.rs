@@ -156,7 +156,7 @@ fn a_maintained_cross_join_fails_at_the_memory_limit_and_others_go_on() {
 fn tables_at_the_memory_limit_refuse_rows_until_some_are_deleted() {
     const LIMIT_MB: u64 = 400;
     const STATEMENTS: u64 = 2 * LIMIT_MB / 2;
-    run(async {
+    run_alone(async {
         let limit = format!("{LIMIT_MB}MB");
         let node = Node::start_with(|launch| {
             launch
@@ -201,7 +201,7 @@ fn tables_at_the_memory_limit_refuse_rows_until_some_are_deleted() {
 #[cfg(target_os = "linux")]
 fn a_view_that_never_fits_ends_no_node_and_stays_off() {
     const LIMIT_MB: u64 = 400;
-    run(async {
+    run_alone(async {
         let limit = format!("{LIMIT_MB}MB");
         let mut node =
             Node::start_with(|launch| views_in_memory(launch).env("CLUSTERD_MEMORY_LIMIT", &limit));
