@@ -9,6 +9,7 @@ use crate::env::Env;
 use crate::env::clocks::Reading;
 use crate::env::reports::Neighbour;
 use bytes::Bytes;
+use host::metrics::{IntGauge, gauge};
 use host::{BoxFuture, Host, Instant};
 use mesh::{Message, Request, Transport};
 use parking_lot::Mutex;
@@ -49,6 +50,7 @@ pub struct Neighbours {
     alone: Mutex<BTreeMap<NodeId, Instant>>,
     /// The last round trips of each lane, newest last.
     pings: Mutex<BTreeMap<(NodeId, Lane), VecDeque<Duration>>>,
+    verified_index: IntGauge,
 }
 
 /// Two nodes have different states at the same index.
@@ -79,6 +81,10 @@ impl Neighbours {
             fatal,
             alone: Mutex::default(),
             pings: Mutex::default(),
+            verified_index: gauge(
+                "clusterd_env_verified_index",
+                "Log index at which this node last found that another node has the same state.",
+            ),
         });
         let answering = Arc::clone(&neighbours);
         let answer = move |_: Request| -> BoxFuture<'static, Result<Bytes, mesh::Refusal>> {
@@ -256,7 +262,7 @@ impl Neighbours {
         let mut alone = self.alone.lock();
         let now = self.host.clock.now();
         let since = match verdict {
-            Verdict::Same | Verdict::Supported => {
+            Verdict::Unknown | Verdict::Same | Verdict::Supported => {
                 alone.remove(&node);
                 now
             }
@@ -264,7 +270,8 @@ impl Neighbours {
         };
         drop(alone);
         match verdict {
-            Verdict::Same => {}
+            Verdict::Unknown => {}
+            Verdict::Same => self.verified_index.set(theirs.0 as i64),
             Verdict::Supported => {
                 tracing::error!(%diverged, "another node's state differs; other nodes confirm this node's state")
             }
@@ -284,21 +291,26 @@ type Mark = (u64, u64);
 /// The result of comparing this node's state with another node's.
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
-    /// The states are equal, or cannot be compared.
+    /// This node has no hash for that index.
+    Unknown,
     Same,
     /// The states differ, and another node has the same state as this one.
     Supported,
     /// The states differ, and no other node is known to have the same state, so this node may be
     /// the damaged one. `all_heard`: all others have a different state.
-    Alone { all_heard: bool },
+    Alone {
+        all_heard: bool,
+    },
 }
 
 /// Decides which of two different states is damaged: the one that no other node has. `own`: this
 /// node's hash at an index, if it is still recorded. `others`: the known hashes of the other nodes.
 fn judge(own: impl Fn(u64) -> Option<u64>, theirs: Mark, others: &[Option<Mark>]) -> Verdict {
     let (index, hash) = theirs;
-    if own(index).is_none_or(|own| own == hash) {
-        return Verdict::Same;
+    match own(index) {
+        None => return Verdict::Unknown,
+        Some(own) if own == hash => return Verdict::Same,
+        Some(_) => {}
     }
     let same = |mark: &Option<Mark>| mark.and_then(|(index, hash)| Some(own(index)? == hash));
     let same: Vec<Option<bool>> = others.iter().map(same).collect();
@@ -322,7 +334,7 @@ mod tests {
         let verdict = |theirs, others: &[Option<Mark>]| judge(own, theirs, others);
         let alone = |all_heard| Verdict::Alone { all_heard };
         assert_eq!(verdict((12, 1200), &[]), Verdict::Same);
-        assert_eq!(verdict((9, 1), &[]), Verdict::Same);
+        assert_eq!(verdict((9, 1), &[]), Verdict::Unknown);
         assert_eq!(verdict((12, 1), &[]), alone(true));
         assert_eq!(verdict((12, 1), &[Some((11, 1100))]), Verdict::Supported);
         assert_eq!(verdict((12, 1), &[Some((11, 1))]), alone(true));
