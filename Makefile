@@ -5,6 +5,7 @@ verify:
 	cargo fmt --all -- --check
 	cargo clippy --workspace --all-targets -- -D warnings
 	cargo test --workspace -- --include-ignored --skip planted
+	cargo test --workspace --test sim -- --include-ignored --skip planted
 	cargo test --workspace --bin jepsen --bin bench
 	RUSTDOCFLAGS='-D warnings' cargo doc --no-deps --workspace
 

@@ -2,6 +2,7 @@
 
 pub mod command;
 pub mod copy_checks;
+pub mod copy_files;
 pub mod mesh;
 pub mod node;
 pub mod part_checks;

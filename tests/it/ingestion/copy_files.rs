@@ -1,84 +1,16 @@
 //! COPY with files of the node.
 
 use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
-
-use tempfile::TempDir;
 
 use crate::support::copy_checks::{copied, refused};
+use crate::support::copy_files::{Place, check_every_type, shown};
 use crate::support::node::{Node, column, run};
-
-/// A node with a directory for files.
-struct Place {
-    node: Node,
-    dir: TempDir,
-}
-
-impl Place {
-    fn start() -> Place {
-        let dir = tempfile::tempdir().expect("a directory");
-        let node = Node::start_with(|launch| launch.args(&["--files-dir", &shown(dir.path())]));
-        Place { node, dir }
-    }
-
-    fn write(&self, name: &str, data: impl AsRef<[u8]>) -> PathBuf {
-        let path = self.dir.path().join(name);
-        std::fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
-        std::fs::write(&path, data).expect("a file");
-        path
-    }
-
-    fn read(&self, name: &str) -> String {
-        std::fs::read_to_string(self.dir.path().join(name)).expect(name)
-    }
-}
-
-fn shown(path: &Path) -> String {
-    path.display().to_string()
-}
-
-const EVERY_TYPE: &str = r#"create type mood as enum ('sad', 'ok');
-    create type pair as (n int, words text[]);
-    create table every (k int primary key, b bool, s smallint, l bigint, r real, d float8, n numeric(12,3), free numeric, t text, bytes bytea,
-        day date, clock time, local timestamp, instant timestamptz, span interval, u uuid, j json, jb jsonb, ints int[], texts text[], docs jsonb[],
-        m mood, moods mood[], p pair, ip inet, class regclass, o oid);
-    insert into every values
-        (1, true, -32768, 9223372036854775807, 0.1, 1e300, -123456789.125, 1e40, e'a,"b"\n\\.\té', '\x00ff', '2024-02-29', '23:59:59.999999',
-            '0044-03-15 12:00 BC', '2024-02-29 12:34:56.789+05:30', '1 year -2 days 3 s', '00000000-0000-0000-0000-000000000001', '{"a":  [1]}',
-            '{"a": [1.50, null]}', '{1,NULL}', array['a,"b"\', 'NULL', null], array['[1]'::jsonb, '"s"'], 'ok', '{sad,ok}', '(1,"{x,""y z""}")',
-            '10.0.0.0/8', 'pg_class', 4294967295),
-        (2, false, 0, 0, 'NaN', '-Infinity', 0, 'NaN', '', '', '1969-12-31', '00:00', '1970-01-01', '1969-12-31 23:59:59.999999+00', '0',
-            null, '"s"', '"s"', '{}', '{}', '{}', null, '{}', '(,)', null, null, 0);
-    insert into every (k) values (3);
-    create table again (like every)"#;
 
 #[test]
 fn every_type_comes_back_from_every_format() {
     run(async {
         let place = Place::start();
-        let sql = place.node.sql_after(EVERY_TYPE).await;
-        sql.run("set timezone = 'Asia/Kolkata'")
-            .await
-            .expect("a zone");
-        let rows = column(&sql, "select * from every order by k").await;
-        for format in ["text", "csv", "csv, header", "binary", "json", "parquet"] {
-            let path = shown(&place.dir.path().join("every"));
-            assert_eq!(
-                copied(&sql, &format!("copy every to '{path}' (format {format})")).await,
-                3
-            );
-            let load = format!("copy into again from 'every' with (format {format})");
-            assert_eq!(copied(&sql, &load).await, 3);
-            assert_eq!(
-                column(&sql, "select * from again order by k").await,
-                rows,
-                "{format}"
-            );
-            sql.run("truncate again").await.expect("no rows");
-            let none = format!("copy (select * from again) to 'none' (format {format})");
-            assert_eq!(copied(&sql, &none).await, 0);
-            assert_eq!(copied(&sql, &load.replace("every", "none")).await, 0);
-        }
+        let sql = check_every_type(&place, &["text", "csv", "csv, header", "binary", "json"]).await;
         sql.run("set datestyle = german").await.expect("a style");
         let query = "select k, instant, n, p, array[[1], [2]] as grid, e'[1,\n2]'::json as j from every where k = 1";
         copied(&sql, &format!("copy ({query}) to 'one' (format json)")).await;
@@ -86,43 +18,6 @@ fn every_type_comes_back_from_every_format() {
             place.read("one"),
             r#"{"k":1,"instant":"2024-02-29T12:34:56.789+05:30","n":-123456789.125,"p":{"n":1,"words":["x","y z"]},"grid":[[1],[2]],"j":[1, 2]}"#.to_owned() + "\n"
         );
-
-        place.write(
-            "types",
-            include_bytes!("../../../clusterd/connect/objects/tests/it/types.parquet"),
-        );
-        let table = "create table arrow (points jsonb, id bigint, grid int[], price numeric(5,1), more text default 'd')";
-        sql.run(table).await.expect("a table");
-        let load = "copy arrow from 'types' (format parquet)";
-        refused(
-            &sql,
-            load,
-            "42703: the Parquet file has no column \"more\" .. context: COPY arrow, file \"types\"",
-        )
-        .await;
-        copied(
-            &sql,
-            "copy arrow (points, id, grid, price) from 'types' (format parquet) where id <> 2",
-        )
-        .await;
-        assert_eq!(
-            column(
-                &sql,
-                "select points -> 0, id, grid, price, more from arrow order by id"
-            )
-            .await,
-            r#"{"x": 1, "tags": ["a", null]}|1|{{1,2},{3,4}}|12.3|d NULL|3|{{5}}|-0.1|d"#
-        );
-        sql.run("create table narrow (big int)")
-            .await
-            .expect("a table");
-        let load = "copy narrow from 'types' (format parquet)";
-        refused(
-            &sql,
-            load,
-            "22003 .. COPY narrow, file \"types\", row 1, column big: \"18446744073709551615\"",
-        )
-        .await;
     });
 }
 
@@ -206,10 +101,6 @@ fn a_load_is_one_transaction_and_errors_name_file_line_and_column() {
                 "22P04: data after the end-of-data marker .. line 3",
             ),
             ("copy t from 'zipped'", "0A000: COPY from a compressed file"),
-            (
-                "copy t from 'marked' (format parquet)",
-                "22P04: invalid Parquet file",
-            ),
             ("copy t from 'nope'", "58P01"),
             (
                 "copy t from 'in' (pattern '*.json')",
@@ -237,53 +128,6 @@ fn a_load_is_one_transaction_and_errors_name_file_line_and_column() {
         ] {
             refused(&sql, statement, expected).await;
         }
-    });
-}
-
-#[test]
-fn a_failed_export_leaves_the_old_file_and_the_deleted_rows() {
-    run(async {
-        let place = Place::start();
-        let setup = "create table t (d date); insert into t values ('2024-01-01'), ('infinity')";
-        let sql = place.node.sql_after(setup).await;
-        place.write("out", "old");
-        let export = "copy (delete from t returning d) to 'out'";
-        refused(
-            &sql,
-            &format!("{export} (format parquet)"),
-            "0A000: column \"d\" has an infinite date",
-        )
-        .await;
-        assert_eq!(place.read("out"), "old");
-        assert_eq!(place.dir.path().read_dir().expect("entries").count(), 1);
-        assert_eq!(copied(&sql, export).await, 2);
-        assert_eq!(place.read("out").lines().count(), 2);
-        assert_eq!(
-            column(&place.node.sql().await, "select count(*) from t").await,
-            "0"
-        );
-    });
-}
-
-#[test]
-fn a_directory_of_parquet_files_may_have_an_empty_marker() {
-    run(async {
-        let place = Place::start();
-        place.write("job/_SUCCESS", "");
-        let sql = place.node.sql_after("create table t (a int)").await;
-        let export = "copy (select 1 as a) to 'job/part-0.parquet' (format parquet)";
-        assert_eq!(copied(&sql, export).await, 1);
-        assert_eq!(copied(&sql, "copy t from 'job' (format parquet)").await, 1);
-        // An underscore hides no file with an extension. Integers that are no durations of Arrow
-        // count seconds.
-        let export = "copy (select 90::bigint as a) to 'job/_more.parquet' (format parquet)";
-        assert_eq!(copied(&sql, export).await, 1);
-        sql.run("create table i (a interval)")
-            .await
-            .expect("a table");
-        assert_eq!(copied(&sql, "copy i from 'job' (format parquet)").await, 2);
-        let sum = sql.one("select sum(a) from i").await.expect("a sum");
-        assert_eq!(sum, "00:01:31");
     });
 }
 

@@ -4,7 +4,6 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use harness::s3::Scripted;
 use harness::{Launch, Server, Sql};
 
 use crate::support::command::{back_up, clusterd, failure, join_token, printed};
@@ -175,7 +174,7 @@ fn a_repository_gets_only_what_it_lacks_and_keeps_the_last_backups() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn a_full_disk_or_a_silent_s3_is_an_error() {
+fn a_full_disk_is_an_error() {
     run(async {
         let node = Node::start_with(small_parts);
         load(&node.sql().await, "t").await;
@@ -185,21 +184,6 @@ fn a_full_disk_or_a_silent_s3_is_an_error() {
             &node.server.sql_addr().to_string(),
             "--to",
         ];
-
-        let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-        let endpoint = format!("http://{}", silent.local_addr().expect("an address"));
-        let output = Command::new(binary())
-            .args(backup)
-            .args(["s3://data/x", "--s3-timeout", "100ms"])
-            .env_clear()
-            .envs([
-                ("AWS_ENDPOINT_URL", &*endpoint),
-                ("AWS_ACCESS_KEY_ID", "a"),
-                ("AWS_SECRET_ACCESS_KEY", "b"),
-            ])
-            .output();
-        let error = failure(&output.expect("the binary runs"));
-        assert!(error.contains("S3 did not answer within 100ms"), "{error}");
 
         let Some(unshare) = required_namespace() else {
             return;
@@ -216,56 +200,4 @@ fn a_full_disk_or_a_silent_s3_is_an_error() {
         assert!(error.contains(".part: No space left"), "{error}");
         assert_eq!(output.stdout, b"./lock\n");
     });
-}
-
-#[test]
-fn a_backup_uses_the_web_identity_and_the_endpoints_of_its_environment() {
-    let node = Node::start();
-    let denied = |code: &str| {
-        (
-            403,
-            String::new(),
-            format!("<Error><Code>{code}</Code></Error>"),
-        )
-    };
-    let sts = Scripted::start(move |request| {
-        if !request.target.contains("WebIdentityToken=of-pod") {
-            return denied("NoToken");
-        }
-        let keys = "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>\
-            <AccessKeyId>assumed</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken>\
-            <Expiration>2100-01-01T00:00:00Z</Expiration>\
-            </Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>";
-        (200, String::new(), keys.to_owned())
-    });
-    let s3 = Scripted::start(move |request| {
-        let is_signed = ["credential=assumed/", "/eu-test-1/s3/"]
-            .iter()
-            .all(|part| request.headers.contains(part));
-        denied(if is_signed {
-            "SignedAsExpected"
-        } else {
-            "OtherSignature"
-        })
-    });
-    std::fs::write(node.beside("token"), "of-pod").expect("a file");
-    let output = Command::new(binary())
-        .args([
-            "backup",
-            "--sql-addr",
-            &node.server.sql_addr().to_string(),
-            "--to",
-            "s3://data/x",
-        ])
-        .env_clear()
-        .env("AWS_ENDPOINT_URL", format!("http://{}", sts.address))
-        .env("AWS_ENDPOINT_URL_S3", format!("http://{}", s3.address))
-        .env("AWS_WEB_IDENTITY_TOKEN_FILE", node.beside("token"))
-        .envs([
-            ("AWS_ROLE_ARN", "role"),
-            ("AWS_DEFAULT_REGION", "eu-test-1"),
-        ])
-        .output();
-    let error = failure(&output.expect("the binary runs"));
-    assert!(error.contains("SignedAsExpected"), "{error}");
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::thread::spawn;
 
 use harness::Launch;
-use harness::s3::{ACCESS_KEY, S3, SECRET_KEY};
+use harness::s3::{ACCESS_KEY, S3, SECRET_KEY, Scripted};
 
 use crate::support::command::failure;
 use crate::support::node::{Node, all, binary, run};
@@ -83,4 +83,84 @@ fn backups_go_to_s3_and_come_back() {
         let new = Launch::new(binary(), &dir).start().expect("ready");
         assert_loaded(&new.target().connect().await.expect("a session"), "t").await;
     });
+}
+
+#[test]
+fn a_silent_s3_is_an_error() {
+    run(async {
+        let node = Node::start_with(small_parts);
+        load(&node.sql().await, "t").await;
+        let backup = [
+            "backup",
+            "--sql-addr",
+            &node.server.sql_addr().to_string(),
+            "--to",
+        ];
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+        let endpoint = format!("http://{}", silent.local_addr().expect("an address"));
+        let output = Command::new(binary())
+            .args(backup)
+            .args(["s3://data/x", "--s3-timeout", "100ms"])
+            .env_clear()
+            .envs([
+                ("AWS_ENDPOINT_URL", &*endpoint),
+                ("AWS_ACCESS_KEY_ID", "a"),
+                ("AWS_SECRET_ACCESS_KEY", "b"),
+            ])
+            .output();
+        let error = failure(&output.expect("the binary runs"));
+        assert!(error.contains("S3 did not answer within 100ms"), "{error}");
+    });
+}
+
+#[test]
+fn a_backup_uses_the_web_identity_and_the_endpoints_of_its_environment() {
+    let node = Node::start();
+    let denied = |code: &str| {
+        (
+            403,
+            String::new(),
+            format!("<Error><Code>{code}</Code></Error>"),
+        )
+    };
+    let sts = Scripted::start(move |request| {
+        if !request.target.contains("WebIdentityToken=of-pod") {
+            return denied("NoToken");
+        }
+        let keys = "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>\
+            <AccessKeyId>assumed</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken>\
+            <Expiration>2100-01-01T00:00:00Z</Expiration>\
+            </Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>";
+        (200, String::new(), keys.to_owned())
+    });
+    let s3 = Scripted::start(move |request| {
+        let is_signed = ["credential=assumed/", "/eu-test-1/s3/"]
+            .iter()
+            .all(|part| request.headers.contains(part));
+        denied(if is_signed {
+            "SignedAsExpected"
+        } else {
+            "OtherSignature"
+        })
+    });
+    std::fs::write(node.beside("token"), "of-pod").expect("a file");
+    let output = Command::new(binary())
+        .args([
+            "backup",
+            "--sql-addr",
+            &node.server.sql_addr().to_string(),
+            "--to",
+            "s3://data/x",
+        ])
+        .env_clear()
+        .env("AWS_ENDPOINT_URL", format!("http://{}", sts.address))
+        .env("AWS_ENDPOINT_URL_S3", format!("http://{}", s3.address))
+        .env("AWS_WEB_IDENTITY_TOKEN_FILE", node.beside("token"))
+        .envs([
+            ("AWS_ROLE_ARN", "role"),
+            ("AWS_DEFAULT_REGION", "eu-test-1"),
+        ])
+        .output();
+    let error = failure(&output.expect("the binary runs"));
+    assert!(error.contains("SignedAsExpected"), "{error}");
 }

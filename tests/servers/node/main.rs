@@ -6,6 +6,7 @@ const BINARY: &str = env!("CARGO_BIN_EXE_clusterd-connectors");
 mod backup;
 mod guides;
 mod http_sink;
+mod parquet;
 mod s3;
 mod sink_checks;
 mod sources;

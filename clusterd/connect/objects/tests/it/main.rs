@@ -1,5 +1,5 @@
 //! Parquet against files of pyarrow (`fixtures.py`), and S3 against servers that misbehave.
-//! `tests/it/ingestion/copy_files.rs` has both with a real server.
+//! `tests/servers/node` has both with a real server.
 
 #![allow(
     clippy::disallowed_methods,
