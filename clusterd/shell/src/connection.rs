@@ -9,7 +9,7 @@ use fallible_iterator::FallibleIterator;
 use postgres_protocol::message::backend::{DataRowBody, Header, Message, RowDescriptionBody};
 use postgres_protocol::message::frontend;
 use repr::SqlType;
-use socket2::{SockRef, TcpKeepalive};
+use socket2::{SockRef, Socket, TcpKeepalive};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
@@ -20,10 +20,14 @@ const MESSAGE_BYTES_MAX: i32 = 1 << 30;
 const READ_BYTES: usize = 64 << 10;
 /// The kernel probes a silent node at this interval, and gives up after three probes.
 const KEEPALIVE: Duration = Duration::from_secs(5);
+/// It sends no probes while data is unacknowledged, so that gets the same time.
+const UNACKNOWLEDGED_MAX: Duration = KEEPALIVE.saturating_mul(4);
 
 pub struct Connection {
     node: Node,
     stream: Box<dyn Duplex>,
+    /// Another handle of the stream's socket, if that is TCP.
+    socket: Option<Socket>,
     input: BytesMut,
     /// The process id and the secret that a request to cancel must have.
     key: (i32, i32),
@@ -62,10 +66,11 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Duplex for T {}
 impl Connection {
     pub async fn open(target: &Target, node: &Node) -> Result<Connection> {
         let opening = async {
-            let (stream, privacy) = reach(target, node).await?;
+            let (stream, privacy, socket) = reach(target, node).await?;
             let mut connection = Connection {
                 node: node.clone(),
                 stream,
+                socket,
                 input: BytesMut::new(),
                 key: (0, 0),
                 status: TransactionStatus::Idle,
@@ -106,6 +111,19 @@ impl Connection {
         }
     }
 
+    /// Until the next query, the node may refuse data for any time, as it does when a COPY waits.
+    pub fn allow_back_pressure(&self) -> Result<()> {
+        self.limit_unacknowledged(None)
+    }
+
+    fn limit_unacknowledged(&self, time: Option<Duration>) -> Result<()> {
+        let limit = |socket| host::os::set_tcp_user_timeout(&SockRef::from(socket), time);
+        self.socket
+            .as_ref()
+            .map_or(Ok(()), limit)
+            .map_err(Error::transport)
+    }
+
     pub fn node(&self) -> &Node {
         &self.node
     }
@@ -121,7 +139,7 @@ impl Connection {
         frontend::cancel_request(self.key.0, self.key.1, &mut request);
         async move {
             let sending = async {
-                let (mut stream, _) = reach(&target, &node).await?;
+                let (mut stream, ..) = reach(&target, &node).await?;
                 stream.write_all(&request).await.map_err(Error::transport)?;
                 stream.flush().await.map_err(Error::transport)?;
                 // The node closes the connection when it has read the request.
@@ -135,6 +153,7 @@ impl Connection {
     }
 
     pub async fn send_query(&mut self, sql: &str) -> Result<()> {
+        self.limit_unacknowledged(Some(UNACKNOWLEDGED_MAX))?;
         let mut output = BytesMut::new();
         let encoded = frontend::query(sql, &mut output);
         encoded.map_err(|_| Error::Input("the statement contains a NUL byte".to_owned()))?;
@@ -253,17 +272,24 @@ async fn read_into(stream: &mut (impl AsyncRead + Unpin), input: &mut BytesMut) 
     }
 }
 
-async fn reach(target: &Target, node: &Node) -> Result<(Box<dyn Duplex>, Privacy)> {
+async fn reach(target: &Target, node: &Node) -> Result<(Box<dyn Duplex>, Privacy, Option<Socket>)> {
     let Node { host, port } = node;
     if host.starts_with('/') {
         let stream = UnixStream::connect(format!("{host}/.s.PGSQL.{port}")).await;
         return Ok((
             Box::new(stream.map_err(Error::transport)?),
             Privacy::Private,
+            None,
         ));
     }
     let opened = open_tcp(node, target.tls.mode != TlsMode::Disable).await;
-    match opened.map_err(Error::transport)? {
+    let opened = opened.map_err(Error::transport)?;
+    let socket = Some(
+        SockRef::from(&opened.0)
+            .try_clone()
+            .map_err(Error::transport)?,
+    );
+    match opened {
         (stream, b'S') => {
             let stream = connect::tls::encrypt(&target.tls, host, stream).await;
             let stream = stream.map_err(|error| match error {
@@ -271,14 +297,14 @@ async fn reach(target: &Target, node: &Node) -> Result<(Box<dyn Duplex>, Privacy
                 other => Error::transport(other),
             })?;
             let privacy = tls::client::end_point(&stream).map_or(Privacy::Private, Privacy::Bound);
-            Ok((Box::new(stream), privacy))
+            Ok((Box::new(stream), privacy, socket))
         }
         (stream, b'N') if target.is_tls_optional => {
             let privacy = match stream.peer_addr() {
                 Ok(peer) if peer.ip().is_loopback() => Privacy::Private,
                 Ok(_) | Err(_) => Privacy::Exposed,
             };
-            Ok((Box::new(stream), privacy))
+            Ok((Box::new(stream), privacy, socket))
         }
         (_, b'N') => Err(Error::transport("it does not offer TLS")),
         (_, b'E') => Err(Error::transport("it accepts no connection at the moment")),

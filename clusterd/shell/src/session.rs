@@ -232,7 +232,7 @@ impl Statement<'_> {
     async fn run(mut self, sql: &str) -> Result<()> {
         self.connection.send_query(sql).await?;
         let (mut outcome, mut next) = (Ok(()), None);
-        let (mut is_drained, mut has_told) = (false, false);
+        let (mut is_drained, mut has_told, mut has_failed) = (false, false, false);
         loop {
             let message = match next.take() {
                 Some(message) => Some(message),
@@ -249,8 +249,16 @@ impl Statement<'_> {
                 Some(Message::ReadyForQuery(_)) if self.interrupts.was_pressed() => {
                     return outcome.and(Err(Error::InterruptedLate));
                 }
-                Some(Message::ReadyForQuery(_)) => return outcome,
+                Some(Message::ReadyForQuery(_)) => {
+                    if outcome.is_err() && !has_failed {
+                        tell(
+                            "The statement has completed on the server, despite the following error.",
+                        );
+                    }
+                    return outcome;
+                }
                 Some(Message::ErrorResponse(body)) => {
+                    has_failed = true;
                     let mut report = Report::parse(body.fields())?;
                     if report.is_fatal() {
                         return Err(Error::transport(report));
@@ -298,6 +306,7 @@ impl Statement<'_> {
 
     /// Sends the data of COPY FROM STDIN. Returns the server's message if that has ended the COPY early.
     async fn copy_in(&mut self, outcome: &mut Result<()>) -> Result<Option<Message>> {
+        self.connection.allow_back_pressure()?;
         let (mut data, mut output) = (vec![], BytesMut::new());
         loop {
             data.clear();

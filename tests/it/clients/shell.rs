@@ -169,6 +169,18 @@ fn copy_uses_the_files_of_the_client() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_write_that_has_committed_is_reported_although_its_output_fails() {
+    let node = Node::start();
+    let text = "create table t as select 1 as n;\n\\copy (delete from t returning n) to /dev/full";
+    assert_fails(
+        script(&mut shell_of(&node), text),
+        1,
+        "The statement has completed",
+    );
+}
+
+#[test]
 fn a_missing_server_or_password_is_named() {
     let nowhere = free_addr();
     let refused = script(&mut shell(&[nowhere]), "");
