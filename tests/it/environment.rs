@@ -11,6 +11,7 @@ mod membership;
 mod networks;
 mod nodes;
 mod placement;
+mod platforms;
 mod pool;
 mod processes;
 mod processes_placement;

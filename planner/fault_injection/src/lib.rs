@@ -9,7 +9,7 @@
 //!
 //! Caveat: a bug is enabled for all threads. Tests that use the switch wait for each other; other
 //! tests must not run in the same process. So tests that use it are ignored unless they are
-//! requested: `cargo test --workspace -- --ignored planted`.
+//! requested: `.ci/run planted`.
 
 #![forbid(unsafe_code)]
 

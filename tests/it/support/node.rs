@@ -18,9 +18,10 @@ const HANG_LIMIT: Duration = Duration::from_secs(60);
 /// Held by each running case. A case must not run another one.
 static MACHINE: RwLock<()> = RwLock::new(());
 
-/// The binary that cargo built for this test run.
+/// The binary under test: that in `CLUSTERD_TEST_BINARY`, or else the one that cargo built for this
+/// test run.
 pub fn binary() -> PathBuf {
-    PathBuf::from(crate::BINARY)
+    std::env::var_os("CLUSTERD_TEST_BINARY").map_or_else(|| crate::BINARY.into(), PathBuf::from)
 }
 
 /// For nodes of a mesh whose elections are not what a test is about: machines that run tests stall
