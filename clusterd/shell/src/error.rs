@@ -35,7 +35,7 @@ pub enum Error {
     OutcomeUnknown { node: String, cause: String },
     #[error("the statement was not run, because {0}")]
     StateLost(&'static str),
-    #[error("cannot write to standard output: {0}")]
+    #[error("cannot write to standard output: {0}. The last statement may have taken effect.")]
     Output(io::Error),
     #[error("cannot use the terminal: {0}")]
     Terminal(io::Error),
@@ -133,6 +133,11 @@ impl Report {
     /// Whether the server has refused the role or its password. Other nodes would, too.
     pub fn refuses_login(&self) -> bool {
         self.code.starts_with("28")
+    }
+
+    /// The code is also that of other invalid values.
+    pub fn may_be_lost_history(&self) -> bool {
+        self.code == "22023"
     }
 
     pub fn is_cancellation(&self) -> bool {

@@ -47,6 +47,10 @@ pub async fn run(session: &mut Session, output: &mut Output<impl Write>, text: &
             Err(Error::OutcomeUnknown { node, cause }) if has_worked => {
                 tell(format_args!("The connection to {node} was lost: {cause}"));
             }
+            // A node that stalls loses its read holds. Any other cause fails the new subscription, too.
+            Err(Error::Server(report)) if has_worked && report.may_be_lost_history() => {
+                tell("The subscription has ended, and begins again.");
+            }
             Ok(()) => {
                 view.apply_changes()?;
                 view.draw_if_outdated()?;

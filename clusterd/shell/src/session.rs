@@ -250,7 +250,8 @@ impl Statement<'_> {
                     return outcome.and(Err(Error::InterruptedLate));
                 }
                 Some(Message::ReadyForQuery(_)) => {
-                    if outcome.is_err() && !has_failed {
+                    let has_ended = self.connection.status() == TransactionStatus::Idle;
+                    if outcome.is_err() && !has_failed && has_ended {
                         tell(
                             "The statement has completed on the server, despite the following error.",
                         );

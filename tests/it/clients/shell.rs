@@ -178,6 +178,17 @@ fn a_write_that_has_committed_is_reported_although_its_output_fails() {
         1,
         "The statement has completed",
     );
+    let rolled_back = "begin;\ninsert into t values (1);\n\\copy t to /dev/full";
+    let (code, _, errors) = script(&mut shell_of(&node), rolled_back);
+    assert!(code == 1 && !errors.contains("has completed"), "{errors}");
+
+    let full = std::fs::File::create("/dev/full").expect("a device");
+    let mut insert = shell_of(&node);
+    insert
+        .args(["-c", "insert into t values (2) returning n"])
+        .stdout(full);
+    let child = insert.stderr(Stdio::piped()).spawn().expect("the shell");
+    assert_fails(finish(child), 1, "may have taken effect");
 }
 
 #[test]

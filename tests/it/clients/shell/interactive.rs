@@ -134,3 +134,38 @@ fn live_results_update_in_place_and_survive_their_node() {
         assert!(enter(terminal, "select 6 * 7;", PROMPT).contains("42"));
     });
 }
+
+#[test]
+#[ignore = "slow"]
+#[cfg(target_os = "linux")]
+fn a_stalled_node_ends_a_statement_but_not_a_live_result() {
+    use super::{assert_fails, finish, send, spawn};
+    use std::io::{BufRead, BufReader};
+
+    run(async {
+        let (mesh, _dir) = form(3).await;
+        let (stalled, sql) = (
+            [mesh.node(0).sql_addr()],
+            mesh.sql(2).await.expect("a session"),
+        );
+        let view = "create materialized view total as select sum(n) from t";
+        all(&sql, &["create table t (n int)", view]).await;
+        let terminal = &mut Terminal::start(shell(&stalled));
+        terminal.expect(PROMPT);
+        terminal.press("\\live total\r");
+        terminal.expect("(1 row; Ctrl-C ends)");
+        let mut script = spawn(&mut shell(&stalled));
+        send(&mut script, "insert into t values (1);\n");
+        let mut output = BufReader::new(script.stdout.take().expect("a pipe")).lines();
+        assert_eq!(output.next().expect("a tag").expect("text"), "INSERT 0 1");
+
+        mesh.pause(0);
+        // The statement does not fit into the buffers of the connection.
+        send(&mut script, format!("select '{}';\n", "x".repeat(12 << 20)));
+        assert_fails(finish(script), 2, "may or may not have taken effect");
+        mesh.resume(0);
+        let more = "update t set n = 4242";
+        until("writes succeed again", async || sql.run(more).await.is_ok()).await;
+        terminal.expect("4242");
+    });
+}
