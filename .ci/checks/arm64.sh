@@ -22,7 +22,7 @@ check_arm64() {
   emulated=${scratch:?}/clusterd
   printf '#!/bin/bash\nexec qemu-aarch64 -cpu neoverse-n1 -L /usr/aarch64-linux-gnu %q "$@"\n' \
     "$(realpath "$target/arm64/$arm64_target/quick/clusterd")" >"$emulated" && chmod +x "$emulated" || return 1
-  CLUSTERD_TEST_BINARY=$emulated named_tests \
+  CLUSTERD_TEST_BINARY=$emulated CLUSTERD_TEST_PLATFORM=aarch64 named_tests \
     statements::sql::records_hold \
     operations::releases::the_data_of_a_single_node_open_whole \
     operations::releases::the_data_of_three_nodes_open_whole \

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# The tests of packed rows, and of the containers and traces of dataflows, under Valgrind. Their programs use the
-# system's allocator, so Valgrind knows the bounds of each allocation.
+# The tests of packed rows, and of the containers and traces of dataflows in memory, under Valgrind. Their programs use
+# the system's allocator, so Valgrind knows the bounds of each allocation.
 
 check_memcheck() {
   apt_install valgrind valgrind

@@ -40,6 +40,11 @@ fn nodes_of_two_binaries_have_the_same_state() {
         mesh.wait_whole(PATIENCE).await.expect("three voters");
         let sessions = sessions(&mesh).await;
 
+        if let Ok(platform) = std::env::var("CLUSTERD_TEST_PLATFORM") {
+            let version = column(&sessions[guest], "select version()").await;
+            assert!(version.contains(&platform), "{version}");
+        }
+
         // This schema has values of all common types, and views over them.
         for statement in include_str!("../../data/setup.sql").split_terminator(";\n") {
             all(&sessions[guest], &[statement]).await;
@@ -91,6 +96,7 @@ async fn write_through_each(sessions: &[Sql]) {
 
 /// Every index finds the odd rows of all writers, and none of the even ones.
 async fn check_items(sql: &Sql) {
+    all(sql, &["set enable_seqscan = off"]).await;
     for id in (1..=3 * ROWS_PER_NODE).step_by(75) {
         for condition in [
             format!("id = {id}"),
@@ -103,6 +109,8 @@ async fn check_items(sql: &Sql) {
         ] {
             let query = format!("select count(*) from item where {condition}");
             assert_eq!(column(sql, &query).await, (id % 2).to_string(), "{query}");
+            let plan = column(sql, &format!("explain {query}")).await;
+            assert!(!plan.contains("Scan public.item"), "{plan}");
         }
     }
     let group = "select count, sum from by_tag where tag = 1";
