@@ -600,7 +600,6 @@ impl Connection {
         for statement in statements {
             if several {
                 begin_pipeline(&mut self.session.attempt());
-                self.session.txn_mut().status_mut().mark_as_script();
             }
             let gone = client_closed(&mut self.reader, &mut self.input);
             let cancel = Arc::clone(self.session.cancel());

@@ -120,7 +120,10 @@ pub(crate) async fn attempt(
     params: &Params,
     blind: bool,
 ) -> Result<Output, Failure> {
-    session.txn_mut().status_mut().count_statement();
+    session
+        .txn_mut()
+        .status_mut()
+        .count_statement(&prepared.source.statement);
     if session.txn().status().is_single() {
         // The default may have been changed since the last statement.
         let read_only = session.context().settings.read_only_by_default();

@@ -123,7 +123,6 @@ async fn run_statements(session: &mut Session, text: &str) -> Result<Vec<Output>
     }
     if statements.len() > 1 {
         begin_pipeline(&mut session.attempt());
-        session.txn_mut().status_mut().mark_as_script();
     }
     let (mut outputs, mut memory) = (vec![], ResultMemory::default());
     for statement in statements {

@@ -337,14 +337,14 @@ fn stopped_view_returns_when_there_is_room() {
 }
 
 #[test]
-fn waiting_until_ready_is_refused_where_a_later_statement_could_fail() {
+fn only_settings_may_precede_a_wait_until_ready_in_its_transaction() {
     run(async {
         let node = Node::start();
         let sql = node.sql().await;
         let alter = "alter cluster quickstart set (replication factor 0) with (wait until ready)";
         for script in [
-            format!("{alter}; select 1 / 0"),
-            format!("do $$ begin {alter}; perform 1 / 0; end $$"),
+            format!("create table early (); {alter}"),
+            format!("do $$ begin create table early (); {alter}; end $$"),
         ] {
             assert_eq!(sql.state(&script).await, "25001");
         }
@@ -359,7 +359,8 @@ fn waiting_until_ready_is_refused_where_a_later_statement_could_fail() {
         )
         .await
         .unwrap();
-        sql.run(alter).await.unwrap();
+        let script = format!("set statement_timeout = '1min'; {alter}; reset statement_timeout");
+        sql.run(&script).await.unwrap();
         assert_eq!(sql.one("select a from t where a = 1").await.unwrap(), "1");
     });
 }

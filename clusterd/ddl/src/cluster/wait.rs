@@ -32,10 +32,6 @@ pub(crate) async fn alter_and_wait(
     alter: &AlterClusterPlan,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
-    attempt
-        .txn
-        .status()
-        .check_no_script("ALTER CLUSTER ... WAIT UNTIL READY")?;
     let (adapter, catalog) = (Arc::clone(attempt.adapter), point.state.catalog());
     let known = cluster(catalog, alter.id)?;
     let old = ClusterSettings::of(known);

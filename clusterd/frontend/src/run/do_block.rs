@@ -116,7 +116,6 @@ async fn run_outermost(
     frame: &mut Frame,
     deadline: Option<Instant>,
 ) -> Result<()> {
-    session.txn_mut().status_mut().mark_as_script();
     let _running = session.cancel().running_until(deadline);
     match run_block(session, block, frame).await? {
         Flow::Leave { .. } => Err(no_loop()),

@@ -49,9 +49,6 @@ pub struct BlockStatus {
     started: Option<PgTimestamp>,
     /// Number of statements run so far.
     statements: u64,
-    /// The statements are those of one query string or of DO, so others are known to follow the
-    /// first.
-    is_script: bool,
 }
 
 impl BlockStatus {
@@ -62,14 +59,12 @@ impl BlockStatus {
             is_read_committed: false,
             started: None,
             statements: 0,
-            is_script: false,
         }
     }
 
     pub(super) fn copy_for_retry(&self) -> BlockStatus {
         BlockStatus {
             block: BlockState::new(self.block()),
-            is_script: false,
             ..self.clone()
         }
     }
@@ -145,21 +140,11 @@ impl BlockStatus {
         self.started = Some(now);
     }
 
-    pub fn mark_as_script(&mut self) {
-        self.is_script = true;
-    }
-
-    /// Refuses a statement that commits by itself, if a later one could still fail the transaction.
-    pub fn check_no_script(&self, statement: &str) -> Result<()> {
-        if self.is_script {
-            Err(not_in_block(statement))
-        } else {
-            Ok(())
+    /// SET and RESET do not count, so that they can precede a statement that has to run alone.
+    pub fn count_statement(&mut self, statement: &Statement) {
+        if !matches!(statement, Statement::Set(_) | Statement::Reset { .. }) {
+            self.statements += 1;
         }
-    }
-
-    pub fn count_statement(&mut self) {
-        self.statements += 1;
     }
 
     /// Refuses all statements in a failed transaction, except those that end it or undo a part.
