@@ -3,6 +3,7 @@
 mod job_queues;
 mod locking_reads;
 pub mod locks;
+mod long_statements;
 mod read_checks;
 mod read_committed;
 pub mod savepoints;

@@ -36,8 +36,11 @@ pub(crate) async fn create_table_as(
         .ok_or_else(|| SqlError::internal("a table without rows"))?;
     let mut rows = None;
     if create.with_data {
-        // The commit must check what the query reads.
+        // The commit must check what the query reads, except under `read committed`.
         attempt.txn.current_mut().begin_writing();
+        if attempt.txn.status().is_single() && attempt.context.settings.read_committed() {
+            attempt.txn.status_mut().set_read_committed(true);
+        }
         let select = Plan::Query(QueryPlan::Select(create.clone().into_select()));
         let Compiled::Select(select) = compile_part(attempt, select, point)? else {
             return Err(SqlError::internal("a query was not compiled").into());

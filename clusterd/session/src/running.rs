@@ -1,5 +1,7 @@
 //! The state that all attempts at one statement share.
 
+use std::time::Duration;
+
 /// The statement that a session is running.
 #[derive(Default)]
 pub struct RunningStatement {
@@ -7,6 +9,7 @@ pub struct RunningStatement {
     has_run_effects: bool,
     misses: u32,
     knows_locks: bool,
+    lock_waits: Duration,
 }
 
 impl RunningStatement {
@@ -26,6 +29,15 @@ impl RunningStatement {
 
     pub fn count_miss(&mut self) {
         self.misses += 1;
+    }
+
+    /// The time for which all attempts have waited for the lock manager.
+    pub fn lock_waits(&self) -> Duration {
+        self.lock_waits
+    }
+
+    pub fn add_lock_wait(&mut self, wait: Duration) {
+        self.lock_waits += wait;
     }
 
     /// Whether this node knows all locks that the log had when the statement began.

@@ -79,6 +79,9 @@ pub enum Acquisition {
     /// As [`Acquisition::Require`], but later requests pass this one while it waits. Since feature
     /// level 3.
     Yield(Vec<Lock>),
+    /// As [`Acquisition::Wait`], but each lock ends when it has been held for this long. Since
+    /// feature level 4.
+    Expiring { locks: Vec<Lock>, hold_ms: u64 },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -108,9 +111,10 @@ pub enum LockAnswer {
 impl Acquisition {
     pub fn locks(&self) -> impl Iterator<Item = &Lock> {
         match self {
-            Acquisition::Wait(locks) | Acquisition::Require(locks) | Acquisition::Yield(locks) => {
-                std::slice::from_ref(locks)
-            }
+            Acquisition::Wait(locks)
+            | Acquisition::Require(locks)
+            | Acquisition::Yield(locks)
+            | Acquisition::Expiring { locks, .. } => std::slice::from_ref(locks),
             Acquisition::Try { choices, .. } => choices,
         }
         .iter()

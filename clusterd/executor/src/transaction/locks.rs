@@ -144,7 +144,7 @@ pub(crate) async fn try_choices(
         choices: choices.to_vec(),
         count,
     };
-    let answer = request(attempt, wanted, true).await?;
+    let answer = request(attempt, wanted, Duration::ZERO).await?;
     attempt.held_locks_mut().end_request();
     let Some(LockAnswer::Chosen(mut chosen)) = answer else {
         return Ok((0..choices.len().min(count)).collect());
@@ -183,6 +183,28 @@ pub async fn lock_within(
     Ok(false)
 }
 
+/// Asks for locks that the statement can do without, and withdraws the request after `limit` or
+/// `lock_timeout`. Returns whether the session has the locks.
+pub(super) async fn try_within(
+    attempt: &mut Attempt<'_>,
+    wanted: WantedLocks,
+    limit: Duration,
+) -> Result<bool> {
+    let clock = Arc::clone(&attempt.adapter.host().clock);
+    let waited = tokio::select! {
+        biased;
+        waited = wait(attempt, wanted) => Some(waited),
+        () = clock.sleep(limit) => None,
+    };
+    let gives_up = [SqlState::LOCK_NOT_AVAILABLE, SqlState::DEADLOCK_DETECTED];
+    match waited {
+        Some(Ok(())) => return Ok(true),
+        Some(Err(error)) if !gives_up.contains(&error.sqlstate) => return Err(error),
+        Some(Err(_)) | None => release_unused(attempt),
+    }
+    Ok(false)
+}
+
 /// Keeps other transactions from committing to these tables for a short time, and waits for the
 /// commits that are in flight.
 pub async fn close_gates(
@@ -205,11 +227,11 @@ pub async fn close_gates(
     .map(drop)
 }
 
-/// Returns the statement's turn and gates. A holder of the locks that it is about to wait for may
-/// need them.
+/// Returns the statement's turn, gates and expiring locks. A holder of the locks that it is about to
+/// wait for may need them.
 pub fn step_aside(attempt: &mut Attempt<'_>) {
     attempt.held_locks_mut().set_turn(None);
-    attempt.held_locks_mut().mark_gates_unused();
+    attempt.held_locks_mut().mark_priority_unused();
     release_unused(attempt);
 }
 
@@ -225,7 +247,12 @@ pub async fn wait(
     step_aside(attempt);
     let _running = attempt.mark_running();
     let is_gate = |lock: &Lock| matches!(lock.object, LockObject::CommitGate { .. });
-    let has_timeout = !locks.iter().all(is_gate);
+    // The usual wait at a gate is a part of the commit, which `lock_timeout` does not limit.
+    let grace = if locks.iter().all(is_gate) {
+        attempt.adapter.env().with_round_trips(2 * GATE_WAIT_MAX)
+    } else {
+        Duration::ZERO
+    };
 
     let is_escalation = manner == WaitManner::Escalation;
     let wanted = match manner {
@@ -233,9 +260,22 @@ pub async fn wait(
         WaitManner::Escalation => Acquisition::Wait(locks.clone()),
         WaitManner::InOrder => Acquisition::Require(locks.clone()),
         WaitManner::Yielding => Acquisition::Yield(locks.clone()),
+        WaitManner::Expiring(hold) => Acquisition::Expiring {
+            locks: locks.clone(),
+            hold_ms: u64::try_from(hold.as_millis()).unwrap_or(u64::MAX),
+        },
     };
-    match request(attempt, wanted, has_timeout).await? {
-        Some(LockAnswer::Granted) => note_granted(attempt, &locks),
+    let began = attempt.adapter.host().clock.now();
+    let answer = request(attempt, wanted, grace).await;
+    let waited = attempt.adapter.host().clock.now() - began;
+    attempt.running_mut().add_lock_wait(waited);
+    match answer? {
+        Some(LockAnswer::Granted) => {
+            note_granted(attempt, &locks);
+            if matches!(manner, WaitManner::Expiring(_)) {
+                attempt.held_locks_mut().note_expiring(&locks);
+            }
+        }
         Some(LockAnswer::Deadlock(object)) => {
             let whole_table = Lock {
                 object,
@@ -272,16 +312,18 @@ fn deadlock(adapter: &Adapter, object: LockObject) -> SqlError {
     error
 }
 
-/// Returns the manager's answer, or `None` if there is no manager.
+/// Returns the manager's answer, or `None` if there is no manager. `lock_timeout` ends no wait that is
+/// shorter than `grace`.
 async fn request(
     attempt: &mut Attempt<'_>,
     wanted: Acquisition,
-    has_timeout: bool,
+    grace: Duration,
 ) -> Result<Option<LockAnswer>> {
     if !level(attempt.adapter).has(Feature::LockManager) {
         return Ok(None);
     }
-    let timeout = lock_timeout(attempt.adapter, attempt.context);
+    let limit = attempt.context.settings.lock_timeout();
+    let timeout = timeout_after(attempt.adapter, limit.map(|limit| limit.max(grace)));
     let cancel = Arc::clone(attempt.cancel);
     let ask = async {
         for _ in 0..REQUESTS_MAX {
@@ -305,7 +347,7 @@ async fn request(
         biased;
         answer = ask => Ok(answer),
         error = cancel.ended_early() => Err(error),
-        error = timeout, if has_timeout => Err(error),
+        error = timeout => Err(error),
     }
 }
 
@@ -314,7 +356,13 @@ pub fn lock_timeout(
     adapter: &Adapter,
     context: &Context,
 ) -> impl Future<Output = SqlError> + use<> {
-    let limit = context.settings.lock_timeout();
+    timeout_after(adapter, context.settings.lock_timeout())
+}
+
+fn timeout_after(
+    adapter: &Adapter,
+    limit: Option<Duration>,
+) -> impl Future<Output = SqlError> + use<> {
     let deadline = limit.map(|limit| {
         (
             Arc::clone(&adapter.host().clock),

@@ -9,6 +9,7 @@ use executor::query::advance::advance;
 use executor::transaction::conflict;
 use executor::transaction::durable_locks::wait_in_log;
 use executor::transaction::locks::{self, close_gates, step_aside};
+use executor::transaction::priority::take_priority;
 use fault_injection::Bug;
 use repr::ShardId;
 use repr::error::Result;
@@ -17,6 +18,7 @@ use session::Session;
 use session::adapter::fair::{ContentionKey, QueueWaitOutcome};
 use session::transaction::failure::{Failure, LockRetry};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// How often work that was rejected without any effect is retried at a new read point before the
 /// client gets the error.
@@ -54,6 +56,11 @@ pub(super) enum Retry {
     },
     /// Keep others from committing to these tables.
     Gates(BTreeSet<ShardId>),
+    /// The same for about as long as the `lost` attempt has taken.
+    Priority {
+        tables: BTreeSet<ShardId>,
+        lost: Duration,
+    },
 }
 
 pub(super) async fn run<W: Retryable>(session: &mut Session, mut work: W) -> Result<W::Output> {
@@ -84,6 +91,7 @@ async fn prepare(attempt: &mut Attempt<'_>, retry: Retry) -> Result<Option<Queue
         Retry::Locking(why) => wait_and_advance(attempt, why).await?,
         Retry::Turn { of, joins_round } => return take_turn(attempt, of, joins_round).await,
         Retry::Gates(tables) => close_gates(attempt, tables).await?,
+        Retry::Priority { tables, lost } => take_priority(attempt, tables, lost).await?,
     }
     Ok(None)
 }

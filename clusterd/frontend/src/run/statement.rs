@@ -8,17 +8,22 @@ use crate::run::replay::remember_failure;
 use crate::run::retry::{self, QUEUED_RETRIES_MAX, RETRIES_MAX, Retry, Retryable};
 use crate::run::round::{attempt_in_round, joins_rounds};
 use executor::sequence::forget_overtaken_numbers;
+use executor::transaction::priority;
+use host::Instant;
+use repr::ShardId;
 use repr::error::Result;
 use session::Attempt;
 use session::Session;
-use session::adapter::fair::QueueWaitOutcome;
+use session::adapter::fair::{ContentionKey, QueueWaitOutcome};
 use session::statement::compiled::{Compiled, DmlKind};
 use session::statement::output::Output;
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
 use session::transaction::failure::Failure;
 use session::transaction::{Queued, TransactionBlock};
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// After more conflicts than this, a statement makes the commits to its table wait.
 const CONFLICTS_MAX: u32 = 2;
@@ -40,6 +45,10 @@ struct Statement<'a> {
     rejections: u32,
     rejections_max: u32,
     conflicts: u32,
+    /// The start of the last attempt, and the statement's waits for locks until then. `None` in a round.
+    began: Option<(Instant, Duration)>,
+    /// The tables over which long attempts have conflicted.
+    lost_tables: BTreeSet<ShardId>,
 }
 
 pub(crate) async fn run_with_retries(
@@ -61,6 +70,8 @@ pub(crate) async fn run_with_retries(
         rejections: 0,
         rejections_max: RETRIES_MAX,
         conflicts: 0,
+        began: None,
+        lost_tables: BTreeSet::new(),
     };
     retry::run(session, statement).await
 }
@@ -88,6 +99,15 @@ impl Retryable for Statement<'_> {
                     Queued::No
                 });
         }
+        let attempt = session.attempt();
+        let began = || {
+            (
+                attempt.adapter.host().clock.now(),
+                attempt.running().lock_waits(),
+            )
+        };
+        self.began = round.is_none().then(began);
+        drop(attempt);
         match round {
             Some(place) => {
                 // The turn belongs to the round, and ends with it.
@@ -141,9 +161,23 @@ impl Statement<'_> {
             Failure::Sql(error) if !self.is_blind => return Err(error),
             Failure::Conflict(lost) => {
                 self.conflicts += 1;
-                let retry = match lost.table.filter(|_| self.conflicts > CONFLICTS_MAX) {
-                    Some(table) => Retry::Gates([table].into()),
-                    None => Retry::Turn {
+                let took = self.began.map(|(at, waited)| {
+                    let waited = attempt.running().lock_waits() - waited;
+                    (attempt.adapter.host().clock.now() - at).saturating_sub(waited)
+                });
+                let took = took.filter(|took| priority::is_long(attempt, *took));
+                let retry = match (lost.table, took) {
+                    (Some(table), Some(took)) if lost.of == ContentionKey::table(table) => {
+                        self.lost_tables.insert(table);
+                        Retry::Priority {
+                            tables: self.lost_tables.clone(),
+                            lost: took,
+                        }
+                    }
+                    (Some(table), _) if self.conflicts > CONFLICTS_MAX => {
+                        Retry::Gates([table].into())
+                    }
+                    (_, _) => Retry::Turn {
                         of: lost.of,
                         joins_round: joins_round(),
                     },

@@ -63,9 +63,10 @@ pub(super) async fn run_write(
     if txn.status().is_single() {
         txn.current_mut().allow_retry();
         // Small writes finish quickly and can share a commit, so they need no locks of their own.
+        // An INSERT with a query may be long, and at this level must not lose to other writers.
         let locks_rows = attempt.context.settings.read_committed()
             && txn.current().queued() == Queued::No
-            && !compiled.is_small_write()
+            && (!compiled.is_small_write() || is_plain_insert(compiled))
             && !compiled.is_blind_insert();
         txn.status_mut().set_read_committed(locks_rows);
     }

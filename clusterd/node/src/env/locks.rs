@@ -136,6 +136,7 @@ pub fn acquire(
                 (Acquisition::Try { choices, .. }, LockAnswer::Chosen(chosen)) => {
                     chosen.iter().filter_map(|at| choices.get(*at)).collect()
                 }
+                // Expiring locks are among these: the next leader would not know their time.
                 (_, _) => vec![],
             };
             env.locks.granted.lock().add(
@@ -367,12 +368,12 @@ pub(super) fn serve(env: &Arc<Env>) {
 
 async fn tick(env: Weak<Env>) {
     while let Some(env) = env.upgrade() {
+        let pause = TICK + env.group.round_trip();
         if env.locks.manager.lock().is_some() {
-            with_manager(&env, LockManager::tick);
+            with_manager(&env, |manager| manager.tick(pause));
         }
         keep_link(&env);
         let clock = Arc::clone(&env.host.clock);
-        let pause = TICK + env.group.round_trip();
         drop(env);
         clock.sleep(pause).await;
     }

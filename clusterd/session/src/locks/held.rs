@@ -16,6 +16,8 @@ pub struct HeldLocks {
     statement_start: usize,
     /// Locks to release, such as those that the current attempt has not needed so far.
     unused: BTreeSet<Lock>,
+    /// Locks on tables that the manager ends after some time, so that they replace no other lock.
+    expiring: BTreeSet<Lock>,
     /// The locks of a request that was not granted. The request may still wait after its statement.
     unanswered: Option<Vec<Lock>>,
     /// The statement's turn among those that have conflicted over the same data.
@@ -91,11 +93,13 @@ impl HeldLocks {
     /// A held lock that makes this one unnecessary.
     fn covering(&self, lock: &Lock) -> Option<Lock> {
         let on = |object: LockObject, wanted: LockMode| {
-            let mode = self
-                .modes
-                .get(&object)?
-                .iter()
-                .find(|held| held.covers(wanted))?;
+            let mode = self.modes.get(&object)?.iter().find(|mode| {
+                mode.covers(wanted)
+                    && !self.expiring.contains(&Lock {
+                        object,
+                        mode: *mode,
+                    })
+            })?;
             Some(Lock { object, mode })
         };
         let on_table = || match lock.object {
@@ -137,8 +141,14 @@ impl HeldLocks {
         (self.has_asked, self.are_newer, self.are_in_doubt) = (true, true, false);
     }
 
-    /// Marks the statement's commit gates as unused.
-    pub fn mark_gates_unused(&mut self) {
+    pub fn note_expiring(&mut self, locks: &[Lock]) {
+        self.expiring
+            .extend(locks.iter().filter(|lock| lock.object.is_relation()));
+    }
+
+    /// Marks the statement's commit gates and expiring locks as unused.
+    pub fn mark_priority_unused(&mut self) {
+        self.unused.append(&mut self.expiring);
         let own = self
             .taken
             .iter()
@@ -171,6 +181,7 @@ impl HeldLocks {
     pub fn remove(&mut self, locks: impl IntoIterator<Item = Lock>) -> Vec<Lock> {
         let held: Vec<Lock> = locks.into_iter().filter(|lock| self.holds(lock)).collect();
         for lock in &held {
+            self.expiring.remove(lock);
             let modes = self.modes.entry(lock.object).or_default();
             modes.remove(lock.mode);
             if modes.is_empty() {

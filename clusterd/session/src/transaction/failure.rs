@@ -3,6 +3,7 @@
 use crate::adapter::fair::ContentionKey;
 use repr::{ShardId, SqlError};
 use state::lock::Lock;
+use std::time::Duration;
 
 /// Why one attempt at a statement ended.
 #[derive(Debug)]
@@ -123,6 +124,8 @@ pub enum WaitManner {
     Escalation,
     /// Later requests pass this one.
     Yielding,
+    /// The locks end after this time. The statement goes on without them after a deadlock.
+    Expiring(Duration),
 }
 
 impl From<Vec<Lock>> for WantedLocks {

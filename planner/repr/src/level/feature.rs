@@ -197,5 +197,9 @@ features! {
         SinkOptions,
         /// A snapshot has all properties of an item in one frame.
         ItemProperties,
+        /// A large write is compared row by row with the locks in the log.
+        LargeWritesBesideLocks,
+        /// A request to the lock manager can say when its locks expire.
+        ExpiringLocks,
     }
 }

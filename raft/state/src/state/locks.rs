@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use repr::{Diff, NodeId, RowRef, ShardId};
+use repr::{Diff, Feature, Level, NodeId, RowRef, ShardId};
 use serde::{Deserialize, Serialize};
 use table_engine::shard::Shard;
 
@@ -27,8 +27,8 @@ use catalog::session::{Gateway, Session};
 pub const LOCKS_MAX: usize = 10_000;
 /// Objects are spread over this many sets, so that a change copies only a small part of them.
 const BUCKETS: u64 = 64;
-/// If a transaction changes more rows of a table than this, each locked row of the table counts as
-/// changed.
+/// Below feature level 4: if a transaction changes more rows of a table than this, each locked row
+/// of the table counts as changed.
 const COMPARED_ROWS_MAX: usize = 10_000;
 
 /// Sorts before every session.
@@ -372,14 +372,16 @@ impl Locks {
         &self,
         session: &Session,
         shard: &Shard,
-        changes: TableChanges<impl Iterator<Item = (RowRef<'r>, Diff)>>,
-        passes_key_share: bool,
+        changes: TableChanges<impl Iterator<Item = (RowRef<'r>, Diff)> + Clone>,
+        level: Level,
     ) -> BTreeMap<LockObject, RowLockMode> {
         let for_update = |object| (object, RowLockMode::Update);
         let others = |object: &LockObject| self.is_held_by_others(session, object);
         let all = LockObject::Table { shard: shard.id() };
         let mut found = BTreeMap::from_iter(others(&all).then_some(for_update(all)));
-        if changes.deletes_many || changes.count > COMPARED_ROWS_MAX {
+        let is_compared =
+            changes.count <= COMPARED_ROWS_MAX || level.has(Feature::LargeWritesBesideLocks);
+        if changes.deletes_many || !is_compared {
             let held = self.entries().filter(|entry| entry.granted);
             let held = held.map(|entry| entry.object);
             let of_table = held.filter(|o| o.table().is_some_and(|(id, _)| id == shard.id()));
@@ -390,37 +392,42 @@ impl Locks {
             .spaces_of(shard.id())
             .filter_map(|(space, _)| space)
             .collect();
-        // For each locked key, whether a row with it is deleted, and how its number of rows
-        // changes.
-        let mut locked: BTreeMap<LockObject, (bool, Diff)> = BTreeMap::new();
-        for (row, diff) in changes
-            .updates
-            .filter(|(_, diff)| *diff != 0 && !spaces.is_empty())
-        {
-            for space in &spaces {
-                let keys = shard.key_spaces().get(*space as usize);
-                let Some(key) = keys.and_then(|keys| keys.key(row)) else {
-                    continue;
-                };
-                let object = LockObject::Row {
-                    shard: shard.id(),
-                    space: *space,
-                    key: key.hash64(),
-                };
-                if others(&object) {
-                    let (is_deleted, sum) = locked.entry(object).or_default();
-                    (*is_deleted, *sum) = (*is_deleted || diff < 0, sum.saturating_add(diff));
-                }
+        if spaces.is_empty() {
+            return found;
+        }
+        let keys_of = |row: RowRef<'r>| {
+            spaces.iter().filter_map(move |&space| {
+                let key = shard.key_spaces().get(space as usize)?.key(row)?.hash64();
+                let shard = shard.id();
+                Some(LockObject::Row { shard, space, key })
+            })
+        };
+        // For each locked key of which a row is deleted, how its number of rows changes. New rows
+        // matter only for these keys, so those of a large INSERT are not looked at.
+        let mut deleted: BTreeMap<LockObject, Diff> = BTreeMap::new();
+        for (row, diff) in changes.updates.clone().filter(|(_, diff)| *diff < 0) {
+            for object in keys_of(row).filter(others) {
+                let sum = deleted.entry(object).or_default();
+                *sum = sum.saturating_add(diff);
             }
         }
-        for (object, (is_deleted, sum)) in locked {
-            let keeps_key = passes_key_share && sum >= 0;
+        if deleted.is_empty() {
+            return found;
+        }
+        for (row, diff) in changes.updates.filter(|(_, diff)| *diff > 0) {
+            for object in keys_of(row) {
+                let add = |sum: &mut Diff| *sum = sum.saturating_add(diff);
+                deleted.entry(object).and_modify(add);
+            }
+        }
+        for (object, sum) in deleted {
+            let keeps_key = level.has(Feature::TableLocks) && sum >= 0;
             let mode = if keeps_key {
                 RowLockMode::NoKeyUpdate
             } else {
                 RowLockMode::Update
             };
-            if is_deleted && (!keeps_key || self.is_taken(session, &object, mode, &Wanted::new())) {
+            if !keeps_key || self.is_taken(session, &object, mode, &Wanted::new()) {
                 found.insert(object, mode);
             }
         }

@@ -1,23 +1,27 @@
 //! The lock manager of ENV's leader: the lock table, its copy of the locks in the log, the
 //! delegations to gateways, and the way of answers back to their sessions.
 
+use super::TICK;
 use super::granted::RESTORE_ID;
 use super::metrics::LockMetrics;
 use super::table::{LockTable, WaitInLog, WaitsInLog};
 use catalog::session::{Gateway, Session};
 use fault_injection::Bug;
 use protocol::locks::{
-    AcquireRequest, DelegatedLock, GATEWAY_SESSION, LockAnswer, LockCommand, LockReport,
+    AcquireRequest, Acquisition, DelegatedLock, GATEWAY_SESSION, LockAnswer, LockCommand,
+    LockReport,
 };
 use repr::NodeId;
 use state::lock::{Lock, LockMode, LockObject};
 use state::state::Locks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 use storage::Storage;
 use tokio::sync::{Notify, mpsc, oneshot};
 
-/// An exclusive commit gate ends after this many ticks, so that writers pause for at most a second.
+/// An exclusive commit gate ends after this many ticks, unless its request names a time. So writers
+/// pause for at most a second.
 const GATE_TICKS_MAX: u32 = 4;
 /// A turn ends after this many ticks, so that a gateway that hangs does not block the others.
 const TURN_TICKS_MAX: u32 = 40;
@@ -38,6 +42,8 @@ pub(super) struct LockManager {
     ticks: u32,
     /// The nodes that have not restored their locks yet. Until they have, no other lock is granted.
     restoring: BTreeSet<NodeId>,
+    /// The time between two ticks, which grows with the round trip.
+    tick_pause: Duration,
     table: LockTable,
     /// The locks in the log, as the table has them.
     durable: Arc<Locks>,
@@ -50,7 +56,7 @@ pub(super) struct LockManager {
     /// granted.
     deferred: Vec<(Session, AcquireRequest)>,
     /// Locks that expire, with the ticks for which each may still be held: exclusive gates, turns,
-    /// and locks that have outlasted their stream.
+    /// those of [`Acquisition::Expiring`], and locks that have outlasted their stream.
     timed: BTreeMap<(Session, Lock), u32>,
     /// Notified when a session begins to wait while there are locks in the log.
     waits_for_log: Arc<Notify>,
@@ -69,6 +75,7 @@ impl LockManager {
         LockManager {
             term,
             ticks: 0,
+            tick_pause: TICK,
             restoring,
             table: LockTable::default(),
             durable: Arc::default(),
@@ -219,7 +226,8 @@ impl LockManager {
     }
 
     /// Called four times a second on a fast network.
-    pub fn tick(&mut self) {
+    pub fn tick(&mut self, pause: Duration) {
+        self.tick_pause = pause;
         self.ticks = self.ticks.saturating_add(1);
         if self.ticks == RESTORE_TICKS_MAX {
             self.restoring.clear();
@@ -271,7 +279,7 @@ impl LockManager {
                 .for_each(|other| self.table.release_all(other));
         }
         for lock in request.wanted.locks() {
-            match ticks_max(lock) {
+            match ticks_max(lock, &request.wanted, self.tick_pause) {
                 Some(ticks) => self.timed.insert((session, *lock), ticks),
                 None => self.timed.remove(&(session, *lock)),
             };
@@ -398,7 +406,11 @@ impl LockManager {
 }
 
 /// For how many ticks a lock may be held; `None` if it has no limit.
-fn ticks_max(lock: &Lock) -> Option<u32> {
+fn ticks_max(lock: &Lock, wanted: &Acquisition, tick_pause: Duration) -> Option<u32> {
+    if let Acquisition::Expiring { hold_ms, .. } = wanted {
+        let ticks = u128::from(*hold_ms) / tick_pause.as_millis();
+        return Some(u32::try_from(ticks).unwrap_or(u32::MAX).max(1));
+    }
     match lock.object {
         LockObject::CommitGate { .. } => {
             (lock.mode == LockMode::Exclusive).then_some(GATE_TICKS_MAX)

@@ -63,10 +63,16 @@ impl LockTable {
     pub fn acquire(&mut self, session: Session, request: AcquireRequest) {
         self.withdraw(session);
         self.identify(session, request.pid, request.token_seq);
-        let is_required = !matches!(request.wanted, Acquisition::Wait(_));
+        let is_required = !matches!(
+            request.wanted,
+            Acquisition::Wait(_) | Acquisition::Expiring { .. }
+        );
         let yields = matches!(request.wanted, Acquisition::Yield(_));
         match request.wanted {
-            Acquisition::Wait(locks) | Acquisition::Require(locks) | Acquisition::Yield(locks) => {
+            Acquisition::Wait(locks)
+            | Acquisition::Require(locks)
+            | Acquisition::Yield(locks)
+            | Acquisition::Expiring { locks, .. } => {
                 let open = OpenRequest {
                     id: request.id,
                     missing: locks.into(),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use catalog::lock_mode::RowLockMode;
 use catalog::session::Session;
-use repr::{Diff, Feature, Row, RowRef, ShardId};
+use repr::{Diff, Row, RowRef, ShardId};
 
 use crate::command::{CatalogOp, Outcome, Txn};
 use crate::lock::{LockObject, LockRequest, LockTarget};
@@ -33,12 +33,8 @@ impl State {
             count: updates.len(),
             updates: updates.iter().map(|(row, diff)| (row.as_ref(), *diff)),
         };
-        self.locks.in_the_way(
-            session,
-            shard,
-            changes,
-            self.catalog.level.has(Feature::TableLocks),
-        )
+        self.locks
+            .in_the_way(session, shard, changes, self.catalog.level)
     }
 
     /// Refuses a commit if locks of other sessions forbid its changes of a table.
@@ -46,17 +42,14 @@ impl State {
         &self,
         session: &Session,
         shard: ShardId,
-        changes: TableChanges<impl Iterator<Item = (RowRef<'r>, Diff)>>,
+        changes: TableChanges<impl Iterator<Item = (RowRef<'r>, Diff)> + Clone>,
     ) -> Result<(), Outcome> {
         let Some(table) = self.shards.get(&shard) else {
             return Ok(());
         };
-        let found = self.locks.in_the_way(
-            session,
-            table,
-            changes,
-            self.catalog.level.has(Feature::TableLocks),
-        );
+        let found = self
+            .locks
+            .in_the_way(session, table, changes, self.catalog.level);
         if found.is_empty() {
             Ok(())
         } else {

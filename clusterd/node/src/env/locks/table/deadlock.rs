@@ -75,7 +75,8 @@ impl LockTable {
                 .and_then(|owner| owner.request.as_ref());
             request.is_some_and(|request| !request.provisional.is_empty())
         };
-        // A large write locks its table instead of its rows, and can go on without that lock.
+        // A large write locks its table instead of its rows, and a long statement shares the tables
+        // that it reads. Both can go on without these locks.
         let wants_table = |session: &Session| {
             let request = self
                 .owners
@@ -86,7 +87,7 @@ impl LockTable {
                     self.awaited(session),
                     Some(Lock {
                         object: LockObject::Table { .. },
-                        mode: LockMode::Exclusive
+                        mode: LockMode::Exclusive | LockMode::Share
                     })
                 )
         };
