@@ -34,7 +34,19 @@ fn planted_bugs_are_caught() {
         ),
         (
             "h71",
-            "concurrency::locking_reads::a_locking_query_sees_phantoms",
+            "concurrency::queue_reads::a_partial_batch_is_a_queue_read_if_its_block_uses_it_up",
+        ),
+        (
+            "h71i",
+            "concurrency::queue_reads::the_last_entry_of_a_ledger_is_no_queue_read",
+        ),
+        (
+            "h155",
+            "concurrency::used_columns::only_changes_of_used_columns_conflict",
+        ),
+        (
+            "h156",
+            "concurrency::used_names::a_block_does_not_move_to_other_meanings_of_its_names",
         ),
         (
             "h71v",

@@ -15,7 +15,7 @@ use crate::transaction::snapshot::{barrier_point, planning_point};
 use authorize::{AuthorizationPhase, check_cluster};
 use catalog::Catalog;
 use compile::{CompileOptions, compile};
-use optimizer::optimize::Execution;
+use optimizer::optimize::{Execution, SelectPath};
 use plan::memory::Reservation;
 use planner::plans::{ControlPlan, SelectPlan};
 use planner::statement::plan_with_needs;
@@ -23,7 +23,7 @@ use planner::statement::rights::Needs;
 use planner::{ParamTypes, Plan, SessionView};
 use repr::error::Result;
 use repr::format::FormatCtx;
-use repr::{GlobalId, RelationDesc, SqlError, SqlState, SqlType};
+use repr::{GlobalId, RelationDesc, ShardId, SqlError, SqlState, SqlType};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::limits::statement_timeout;
@@ -51,6 +51,8 @@ const RESULT_COLUMNS_MAX: usize = 1664;
 pub enum Sources {
     /// The fastest source: this node's tables, or the views and indexes of CLUSTERs.
     Any,
+    /// As [`Sources::Any`], but no view or index over a table that the transaction has written.
+    AfterWrites,
     /// Only the tables of this node. They include the transaction's own writes, and need no
     /// CLUSTER.
     Tables,
@@ -98,12 +100,13 @@ impl Preparer<'_> {
                 ));
             }
             // A plan for `Sources::Tables` runs only once.
-            let adds_params = self.lifts_settings && sources == Sources::Any && !reads_clock;
+            let adds_params = self.lifts_settings && sources != Sources::Tables && !reads_clock;
             let options = CompileOptions {
                 client_params: adds_params.then_some(param_types.len()),
                 ..self.options(sources)
             };
-            let (compiled, volatile) = compile(plan, values, options)?;
+            let (compiled, volatile) =
+                compile(plan, values, options, self.skipped(sources, point))?;
             let volatile = volatile || reads_clock;
             check_cluster(&compiled, values.view)?;
             // Planning does not await, so a cancel or timeout may not have been noticed yet.
@@ -139,6 +142,8 @@ impl Preparer<'_> {
                 context: self.attempt.context.hash,
                 indexes_version,
                 memory: None,
+                lookups: values.watched.lookups(),
+                after_writes: Default::default(),
             };
             Ok((prepared, volatile))
         };
@@ -155,11 +160,11 @@ impl Preparer<'_> {
     pub fn compile(self, plan: Plan, point: &ReadPoint) -> Result<(Compiled, bool)> {
         let catalog = self.attempt.txn.snapshot().view(point).0.catalog();
         let compile = |values: &StatementValues<'_>| -> Result<Compiled> {
-            let (compiled, _) = compile(plan.clone(), values, self.options(Sources::Any))?;
-            if !self.misses_own_writes(&compiled, point) {
-                return Ok(compiled);
-            }
-            Ok(compile(plan, values, self.options(Sources::Tables))?.0)
+            let from = |sources| {
+                let skipped = self.skipped(sources, point);
+                Ok(compile(plan.clone(), values, self.options(sources), skipped)?.0)
+            };
+            self.seeing_own_writes(from, |compiled| compiled, point)
         };
         let (compiled, looked_up) = self.limited(|| with_values(self.attempt, catalog, compile))?;
         let compiled = compiled?;
@@ -207,7 +212,7 @@ impl Preparer<'_> {
 
     fn options(self, sources: Sources) -> CompileOptions {
         let (execution, inline_materialized) = match sources {
-            Sources::Any => (self.attempt.context.execution(), false),
+            Sources::Any | Sources::AfterWrites => (self.attempt.context.execution(), false),
             Sources::Tables => (Execution::Interpreter, true),
         };
         CompileOptions {
@@ -218,16 +223,69 @@ impl Preparer<'_> {
         }
     }
 
-    /// Whether the plan reads, through a CLUSTER, tables that this transaction has written.
-    /// Dataflows do not see uncommitted writes.
-    fn misses_own_writes(self, compiled: &Compiled, point: &ReadPoint) -> bool {
-        if let Compiled::With(with) = compiled {
-            return with.parts().any(|part| self.misses_own_writes(part, point));
+    /// The arrangements that a plan must not read.
+    fn skipped(self, sources: Sources, point: &ReadPoint) -> BTreeSet<GlobalId> {
+        if sources != Sources::AfterWrites {
+            return BTreeSet::new();
         }
-        let own = compiled
-            .shards()
-            .is_some_and(|shards| self.attempt.txn.has_own(shards, point));
-        own && !compiled.overlays_writes()
+        let catalog = self.attempt.txn.snapshot().view(point).0.catalog();
+        let exports = catalog.items.maintained().map(|item| item.id);
+        exports
+            .filter(|id| self.lacks_own_writes(*id, point))
+            .collect()
+    }
+
+    /// Dataflows do not see uncommitted writes.
+    fn lacks_own_writes(self, export: GlobalId, point: &ReadPoint) -> bool {
+        let txn = &self.attempt.txn;
+        let item = txn.snapshot().view(point).0.catalog().item(export);
+        (item.and_then(|item| item.plan())).is_none_or(|plan| txn.has_own(&plan.shards, point))
+    }
+
+    /// Whether the plan reads, through a CLUSTER, tables that this transaction has written.
+    fn misses_own_writes(self, compiled: &Compiled, point: &ReadPoint) -> bool {
+        compiled.any_query(&mut |exec| {
+            let lacks = |(export, _): &(GlobalId, _)| self.lacks_own_writes(*export, point);
+            self.attempt.txn.has_own(&exec.shards, point)
+                && (matches!(exec.path, SelectPath::Dataflow { .. })
+                    || exec.arrangements().iter().any(lacks))
+        })
+    }
+
+    /// The plan with the fastest sources that sees the transaction's own writes.
+    fn seeing_own_writes<P>(
+        self,
+        plan: impl Fn(Sources) -> Result<P>,
+        compiled: impl Fn(&P) -> &Compiled,
+        point: &ReadPoint,
+    ) -> Result<P> {
+        for sources in [Sources::Any, Sources::AfterWrites] {
+            let planned = plan(sources)?;
+            if !self.misses_own_writes(compiled(&planned), point) {
+                return Ok(planned);
+            }
+        }
+        plan(Sources::Tables)
+    }
+
+    /// The plan from [`Sources::AfterWrites`] for a statement whose usual plan is current.
+    fn after_writes(self, usual: &Prepared, point: &ReadPoint) -> Result<Arc<Prepared>> {
+        let mut written = BTreeSet::new();
+        usual.compiled.any_query(&mut |exec| {
+            let is_own = |shard: &&ShardId| self.attempt.txn.has_own(&[**shard].into(), point);
+            written.extend(exec.shards.iter().filter(is_own));
+            false
+        });
+        let known = usual.after_writes.get(&written);
+        if let Some(known) = known.filter(|known| self.is_current(known, point)) {
+            return Ok(known);
+        }
+        let plan = Arc::new(
+            self.plan(point, usual.source.clone(), Sources::AfterWrites)?
+                .0,
+        );
+        usual.after_writes.offer(written, &plan);
+        Ok(plan)
     }
 
     /// Whether planning the statement again would give the same plan.
@@ -402,11 +460,14 @@ pub fn current_plan(
         again
     };
     let planner = preparer(attempt);
-    if !planner.misses_own_writes(&current.compiled, point) {
-        return Ok(current);
-    }
-    let (inlined, _) = planner.plan(point, current.source.clone(), Sources::Tables)?;
-    Ok(Arc::new(inlined))
+    let from = |sources| match sources {
+        Sources::Any => Ok(Arc::clone(&current)),
+        Sources::AfterWrites => planner.after_writes(&current, point),
+        Sources::Tables => Ok(Arc::new(
+            planner.plan(point, current.source.clone(), sources)?.0,
+        )),
+    };
+    planner.seeing_own_writes(from, |prepared| &prepared.compiled, point)
 }
 
 /// Plans a statement again, which must keep the parameters and columns that the client knows.

@@ -383,7 +383,7 @@ async fn budgeted_answer(
     let finishing = finishing.as_ref().unwrap_or(&select.exec.finishing);
     let exec = &select.exec;
     if let Some(locked) = select.effects.iter().find_map(Effect::locked_rows) {
-        let rows = locked::select_locked(attempt, exec, locked, finishing, params, point, budget);
+        let rows = locked::select_locked(attempt, select, locked, finishing, params, point, budget);
         return Box::pin(rows).await.map(Answer::Memory);
     }
     let rows = finished_rows(attempt, exec, finishing, params, point, ts, budget).await?;

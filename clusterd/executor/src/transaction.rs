@@ -22,6 +22,7 @@ pub mod durable_locks;
 pub(crate) mod legacy_locks;
 pub mod load;
 pub mod locks;
+pub mod names;
 pub mod priority;
 pub mod references;
 pub mod refresh;

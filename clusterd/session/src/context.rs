@@ -1,26 +1,25 @@
 //! The session state on which plans and results depend: user, database and settings.
 
+mod catalog_reads;
+
 use crate::settings::Settings;
 use crate::statement::setting_params::SettingParamCache;
 use catalog::Catalog;
 use catalog::session::Session;
 use optimizer::optimize::Execution;
 use plan::scalar::EvalCtx;
-use plan::scalar::catalog_fns::{
-    CatalogFns, FunctionPart, PrivilegeOf, RegKind, Visible, has_names,
-};
+use plan::scalar::catalog_fns::{CatalogFns, has_names};
 use planner::SessionView;
 use planner::session::PG_TEMP;
 use repr::error::Result;
 use repr::format::{ByteaOutput, DateOrder, DateStyle, FormatCtx, IntervalStyle};
-use repr::{
-    Datum, EnumType, RelationDesc, RoleId, SchemaId, SqlError, SqlState, TimeZone, Timestamp,
-};
+use repr::{RelationDesc, RoleId, SchemaId, SqlError, SqlState, TimeZone, Timestamp};
 use state::State;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use system_catalog::functions::CatalogFunctions;
+
+pub use catalog_reads::{CatalogReads, NameLookup};
 
 pub struct Context {
     session: Session,
@@ -41,6 +40,7 @@ pub struct Context {
     /// The schema of the session's temporary objects, and when its creation was committed.
     temporary_schema: Option<(SchemaId, Timestamp)>,
     setting_params: SettingParamCache,
+    catalog_reads: Arc<CatalogReads>,
 }
 
 impl Context {
@@ -64,6 +64,7 @@ impl Context {
             acts_as: None,
             temporary_schema: None,
             setting_params: SettingParamCache::default(),
+            catalog_reads: Arc::default(),
         };
         context.derive();
         context
@@ -203,18 +204,16 @@ impl Context {
     pub(crate) fn watched_view<T>(
         &self,
         catalog: &Arc<Catalog>,
-        f: impl FnOnce(&SessionView<'_>, &TrackedCatalogFunctions) -> T,
+        f: impl FnOnce(&SessionView<'_>, &CatalogReads) -> T,
     ) -> (T, bool) {
-        let watched = Arc::new(TrackedCatalogFunctions::new(
-            self.catalog_functions(catalog),
-        ));
+        let watched = Arc::new(CatalogReads::default());
         let eval = EvalCtx {
             // Plans are reused, so they must not depend on the time unnoticed.
             format: FormatCtx {
                 now: None,
                 ..self.eval.format
             },
-            catalog: Some(Arc::clone(&watched) as Arc<dyn CatalogFns>),
+            catalog: Some(watched.track(self.catalog_functions(catalog))),
             ..self.eval.clone()
         };
         let view = SessionView {
@@ -231,7 +230,7 @@ impl Context {
             settings: &self.settings,
         };
         let done = f(&view, &watched);
-        (done, watched.was_used())
+        (done, !watched.is_empty())
     }
 
     pub fn eval_context(&self, catalog: &Arc<Catalog>) -> EvalCtx {
@@ -244,14 +243,19 @@ impl Context {
     /// The functions that read the catalog, for one statement.
     pub fn catalog_functions(&self, catalog: &Arc<Catalog>) -> Arc<dyn CatalogFns> {
         let settings = Arc::new(self.settings.clone());
-        CatalogFunctions::with_settings(
+        self.catalog_reads.track(CatalogFunctions::with_settings(
             Arc::clone(catalog),
             &self.database,
             &self.search_path,
             self.role(),
             catalog.temporary_schema(&self.session),
             settings,
-        )
+        ))
+    }
+
+    /// The reads of all [`Context::catalog_functions`] since they were last cleared.
+    pub fn catalog_reads(&self) -> &CatalogReads {
+        &self.catalog_reads
     }
 
     /// The functions that convert OIDs to names, if the result has a column of a type that is shown
@@ -317,110 +321,6 @@ fn format_context(settings: &Settings) -> FormatCtx {
             ByteaOutput::Hex
         },
         ..FormatCtx::default()
-    }
-}
-
-/// Functions that read the catalog. Records whether one was called: after constant folding, the
-/// plan no longer shows that it depends on the catalog.
-#[derive(Debug)]
-pub struct TrackedCatalogFunctions {
-    functions: Arc<dyn CatalogFns>,
-    used: AtomicBool,
-}
-
-impl TrackedCatalogFunctions {
-    pub fn new(functions: Arc<dyn CatalogFns>) -> Self {
-        TrackedCatalogFunctions {
-            functions,
-            used: AtomicBool::new(false),
-        }
-    }
-
-    pub fn was_used(&self) -> bool {
-        self.used.load(Ordering::Relaxed)
-    }
-
-    /// Records that the catalog was read.
-    pub fn note(&self) {
-        self.used.store(true, Ordering::Relaxed);
-    }
-
-    fn functions(&self) -> &dyn CatalogFns {
-        self.note();
-        &*self.functions
-    }
-}
-
-impl CatalogFns for TrackedCatalogFunctions {
-    fn lookup(&self, kind: RegKind, name: &str) -> Result<u32, SqlError> {
-        self.functions().lookup(kind, name)
-    }
-
-    fn display(&self, kind: RegKind, oid: u32) -> Option<String> {
-        self.functions().display(kind, oid)
-    }
-
-    fn is_visible(&self, kind: Visible, oid: u32) -> Option<bool> {
-        self.functions().is_visible(kind, oid)
-    }
-
-    fn role_name(&self, oid: u32) -> Option<String> {
-        self.functions().role_name(oid)
-    }
-
-    fn index_definition(&self, index: u32, column: i32, pretty: bool) -> Option<String> {
-        self.functions().index_definition(index, column, pretty)
-    }
-
-    fn constraint_definition(&self, constraint: u32, pretty: bool) -> Option<String> {
-        self.functions().constraint_definition(constraint, pretty)
-    }
-
-    fn view_definition(&self, view: u32) -> Option<String> {
-        self.functions().view_definition(view)
-    }
-
-    fn serial_sequence(&self, table: &str, column: &str) -> Result<Option<String>, SqlError> {
-        self.functions().serial_sequence(table, column)
-    }
-
-    fn rule_definition(&self, rule: u32) -> Option<String> {
-        self.functions().rule_definition(rule)
-    }
-
-    fn function_part(&self, function: u32, part: FunctionPart) -> Option<String> {
-        self.functions().function_part(function, part)
-    }
-
-    fn comment(&self, class: Option<&str>, object: u32, column: i32) -> Option<String> {
-        self.functions().comment(class, object, column)
-    }
-
-    fn enum_type(&self, oid: u32) -> Option<Arc<EnumType>> {
-        self.functions().enum_type(oid)
-    }
-
-    fn has_privilege(
-        &self,
-        of: PrivilegeOf,
-        role: Option<Datum<'_>>,
-        object: Datum<'_>,
-        wanted: &str,
-    ) -> Result<Option<bool>, SqlError> {
-        self.functions().has_privilege(of, role, object, wanted)
-    }
-
-    fn default_privileges(&self, kind: &str, owner: u32) -> Option<Vec<String>> {
-        self.functions().default_privileges(kind, owner)
-    }
-
-    fn setting(&self, name: &str) -> Option<String> {
-        // Settings are not part of the catalog.
-        self.functions.setting(name)
-    }
-
-    fn set(&self, name: &str, value: &str, local: bool) -> Result<(), SqlError> {
-        self.functions.set(name, value, local)
     }
 }
 

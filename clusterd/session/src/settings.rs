@@ -1219,6 +1219,11 @@ impl Settings {
         self.millis("real_time_recency_timeout")
     }
 
+    /// Whether the transaction's level is SERIALIZABLE by name, and not only in effect.
+    pub fn asks_for_serializable(&self) -> bool {
+        self.known("transaction_isolation") == "serializable"
+    }
+
     /// How long a statement may wait for a lock.
     pub fn lock_timeout(&self) -> Option<Duration> {
         self.hot.lock_timeout

@@ -137,6 +137,7 @@ impl Transaction {
         let numbers = self.sequences.checks();
         self.reads
             .checks(point)
+            .chain(self.reads.unsettled_checks(point))
             .chain(references)
             .chain(catalog)
             .chain(numbers)

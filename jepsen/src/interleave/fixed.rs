@@ -2,8 +2,9 @@
 //! serializability alone does not demand, such as who waits, and they run whatever the seed is.
 
 use super::case::{Case, Expectation, SESSIONS, Schedule, StepId};
+use super::locks::Rows;
 use super::session::Scope;
-use super::step::{Step, When};
+use super::step::{QueueRead, Step};
 use super::themes::{ACCOUNTS, COUNTERS, FAMILIES, JOBS, MIGRATIONS, SEATS, TICKETS, TREES};
 use super::themes::{Theme, add_check, alter_type, create_unique_index};
 
@@ -16,6 +17,7 @@ const C: usize = 2;
 pub fn cases() -> Vec<Case> {
     let groups = [
         locking_clauses(),
+        used_columns(),
         errors_are_reads(),
         row_locks(),
         children_wait(),
@@ -88,6 +90,21 @@ fn locking_clauses() -> Vec<Case> {
             .run(A, "update seat set n = 0 where id = 1")
             .commit(&[A])
             .expecting(AllCommit),
+    ]
+}
+
+/// A reads one column of a row, and then writes what it has read. B changes a column of that row.
+fn used_columns() -> Vec<Case> {
+    let case = |name, change: &str| {
+        Script::new(name, &SEATS)
+            .run(A, "select n from seat where id = 1")
+            .single(B, &format!("update seat set {change} where id = 1"))
+            .run(A, "update seat set n = :last + 5 where id = 1")
+            .commit(&[A])
+    };
+    vec![
+        case("other-column", "room = 9").expecting(AllCommit),
+        case("lost-update", "n = n + 1").expecting(OneConflict),
     ]
 }
 
@@ -208,8 +225,20 @@ fn children_wait() -> Vec<Case> {
 fn queues() -> Vec<Case> {
     let next = |policy: &str| {
         let query = "select id from job where runs = 0:pin order by priority, id limit 1";
-        Step::new(format!("{query} for update{policy}")).queue_read(When::AtLeast(1))
+        let kind = match policy {
+            "" => QueueRead::Limit {
+                table: "job",
+                rows: 1,
+            },
+            _ => QueueRead::SkipLocked,
+        };
+        Step::new(format!("{query} for update{policy}")).with_queue_read(kind)
     };
+    let batch = Step::new("select id from job where runs = 0:pin order by id limit 9 for update")
+        .with_queue_read(QueueRead::Limit {
+            table: "job",
+            rows: 9,
+        });
     let finish = "update job set runs = runs + 1 where id = :last";
     vec![
         Script::new("urgent-job", &JOBS)
@@ -222,6 +251,22 @@ fn queues() -> Vec<Case> {
             .run(B, finish)
             .commit(&[B, A])
             .expecting(AllCommit),
+        Script::new("outbox", &JOBS)
+            .step(A, batch)
+            .gives("(1) (2)")
+            .single(B, "insert into job values (30, 1, 0)")
+            .step(
+                A,
+                Step::new("delete from job where id in (1, 2)").writing("job", Rows::Any),
+            )
+            .commit(&[A])
+            .expecting(AllCommit),
+        Script::new("ledger", &SEATS)
+            .run(A, "select n from seat order by n desc limit 1 for update")
+            .single(B, "insert into seat select 20, 7, max(n) + 1 from seat")
+            .run(A, "insert into seat values (10, 7, :last + 1)")
+            .commit(&[A])
+            .expecting(OneConflict),
         Script::new("order-after-wait", &JOBS)
             .run(A, "update job set priority = 9 where id = 1")
             .step(B, next(""))

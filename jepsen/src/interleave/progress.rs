@@ -6,7 +6,7 @@ use super::finding::{Finding, Rule};
 use super::history::{Event, History};
 use super::locks::Lock;
 use super::session::{DEADLOCK_DETECTED, SERIALIZATION_FAILURE, Scope};
-use super::step::{Kind, Step};
+use super::step::{Kind, QueueRead, Step};
 
 pub fn judge(case: &Case, history: &History) -> Option<Finding> {
     let transactions = history.transactions();
@@ -42,8 +42,16 @@ fn is_conflict_free(case: &Case, event: &Event, earlier: &[&Event]) -> bool {
     let migrations = case.sessions().iter().filter(has_ddl).count();
     let competes = migrations > 1 && has_ddl(&&case.sessions()[event.id.session]);
     let was_conflict_free = |e: &&Event| case.step(e.id).was_conflict_free(&e.outcome);
+    let adds_to_queue = |query: &&Event| match case.step(query.id).queue_read() {
+        QueueRead::Limit { table, .. } => {
+            earlier.iter().any(|e| case.step(e.id).may_add_key(table))
+        }
+        QueueRead::Never | QueueRead::SkipLocked => false,
+    };
+    let is_unsettled = event.statement.scope == Scope::End && earlier.iter().any(adds_to_queue);
     event.statement.scope == Scope::Single
         || (!competes
+            && !is_unsettled
             && case.step(event.id).may_be_conflict_free()
             && earlier.iter().all(was_conflict_free))
 }

@@ -1,7 +1,7 @@
 //! Queries with locking clauses: which of them are queue reads, and which cannot cause a 40001.
 
 use super::locks::{RowMode, Rows};
-use super::step::{Step, When};
+use super::step::{QueueRead, Step, When};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum WaitPolicy {
@@ -60,24 +60,25 @@ impl Query {
 
     pub fn locking(self, mode: RowMode, policy: WaitPolicy) -> Step {
         let is_exclusive = matches!(mode, RowMode::NoKeyUpdate | RowMode::Update);
-        let queue_read = match (policy, self.limit) {
-            (WaitPolicy::SkipLocked, _) => When::Always,
-            (WaitPolicy::Wait | WaitPolicy::NoWait, Some(limit)) if is_exclusive => {
-                When::AtLeast(limit)
+        let table = self.table;
+        let (queue_read, is_filled) = match (policy, self.limit) {
+            (WaitPolicy::SkipLocked, _) => (QueueRead::SkipLocked, When::Always),
+            (WaitPolicy::Wait | WaitPolicy::NoWait, Some(rows)) if is_exclusive => {
+                (QueueRead::Limit { table, rows }, When::AtLeast(rows))
             }
-            (WaitPolicy::Wait | WaitPolicy::NoWait, _) => When::Never,
+            (WaitPolicy::Wait | WaitPolicy::NoWait, _) => (QueueRead::Never, When::Never),
         };
         let conflict_free = match self.rows {
             _ if self.has_other_inputs => When::Never,
             Rows::Key(_) => When::AtLeast(1),
-            Rows::Any => queue_read,
+            Rows::Any => is_filled,
         };
         let policy = match policy {
             WaitPolicy::Wait => "",
             WaitPolicy::NoWait => " nowait",
             WaitPolicy::SkipLocked => " skip locked",
         };
-        let (query, clause, table) = (self.with_limit(), mode.clause(), self.table);
+        let (query, clause) = (self.with_limit(), mode.clause());
         let of = match self.has_other_inputs {
             true => format!(" of {table}"),
             false => String::new(),
@@ -89,7 +90,7 @@ impl Query {
         };
         Step::new(format!("{query} {clause}{of}{policy}"))
             .locking(table, self.rows, mode)
-            .queue_read(queue_read)
+            .with_queue_read(queue_read)
             .conflict_free(conflict_free)
     }
 

@@ -9,7 +9,7 @@
 //! The exceptions:
 //! - A statement that got 40001, 40P01 or 55P03 is left out. So is its transaction, unless a
 //!   savepoint has kept it alive.
-//! - A queue read must only return rows that match ([`super::step::Step::serial_statement`]).
+//! - A queue read must only return rows that match ([`super::step::Step::pinned_statement`]).
 //! - A foreign key accepts a parent that is newer than the snapshot.
 //! - A COMMIT may report a violated constraint, if a statement of the serial run reports it.
 
@@ -23,7 +23,7 @@ use super::finding::{Finding, Rule};
 use super::history::{Event, History};
 use super::runner::{Runner, SerialRun};
 use super::session::{Outcome, Scope, Statement};
-use super::step::{Kind, Step};
+use super::step::{Kind, QueueRead, Step};
 
 const FOREIGN_KEY_VIOLATION: &str = "23503";
 
@@ -104,8 +104,32 @@ impl<'a> Transaction<'a> {
         (end.outcome.state()).filter(|_| end.statement.scope == Scope::End)
     }
 
+    /// A query with LIMIT is none if its transaction inserts into the table. With an unfilled LIMIT
+    /// it is none either if the transaction leaves the table alone. Only a commit settles that.
+    fn may_be_queue_read(&self, case: &Case, query: &Event) -> bool {
+        let (table, limit, found) = match (case.step(query.id).queue_read(), query.outcome.count())
+        {
+            (QueueRead::Never, _) | (_, None) | (QueueRead::Limit { .. }, Some(0)) => return false,
+            (QueueRead::SkipLocked, _) => return true,
+            (QueueRead::Limit { table, rows }, Some(found)) => (table, rows, found),
+        };
+        let is_kept = |e: &&&Event| {
+            e.statement.scope != Scope::Undone && e.outcome.count().is_some_and(|rows| rows > 0)
+        };
+        let steps = self.events.iter().filter(is_kept).map(|e| case.step(e.id));
+        let writes = Vec::from_iter(steps.filter(|step| step.writes(table)));
+        match writes.is_empty() {
+            _ if !self.has_committed() => true,
+            true => found >= limit,
+            false => !writes.iter().all(|step| step.is_plain_insert()),
+        }
+    }
+
     fn statements(&self, case: &Case) -> Vec<Statement> {
-        let statement = |e: &&Event| case.step(e.id).serial_statement(e.last, &e.outcome);
+        let statement = |e: &&Event| match self.may_be_queue_read(case, e) {
+            true => case.step(e.id).pinned_statement(e.last, &e.outcome),
+            false => case.step(e.id).statement(e.last),
+        };
         let mut statements: Vec<Statement> = self.events.iter().map(statement).collect();
         if self.refusal().is_some() {
             statements.pop();

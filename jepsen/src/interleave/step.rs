@@ -26,6 +26,18 @@ impl When {
     }
 }
 
+/// Whether a query promises only that its rows match. Its first column is then the key `id`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QueueRead {
+    Never,
+    SkipLocked,
+    /// It depends on what the transaction writes to the table.
+    Limit {
+        table: &'static str,
+        rows: u64,
+    },
+}
+
 /// The kinds of statements that have a rule of their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -44,8 +56,7 @@ pub struct Step {
     scope: Scope,
     kind: Kind,
     locks: Vec<Lock>,
-    /// When it is a queue read. Its first column is then the key `id`.
-    queue_read: When,
+    queue_read: QueueRead,
     /// When its locks cover all that it has read, so that it cannot cause a 40001.
     conflict_free: When,
     undo: Option<String>,
@@ -59,7 +70,7 @@ impl Step {
             scope: Scope::Block,
             kind: Kind::Other,
             locks: Vec::new(),
-            queue_read: When::Never,
+            queue_read: QueueRead::Never,
             conflict_free: When::Never,
             undo: None,
         }
@@ -96,7 +107,7 @@ impl Step {
         self
     }
 
-    pub fn queue_read(self, queue_read: When) -> Step {
+    pub fn with_queue_read(self, queue_read: QueueRead) -> Step {
         Step { queue_read, ..self }
     }
 
@@ -140,6 +151,28 @@ impl Step {
         &self.locks
     }
 
+    pub fn queue_read(&self) -> QueueRead {
+        self.queue_read
+    }
+
+    pub fn writes(&self, table: &'static str) -> bool {
+        self.locks
+            .contains(&Lock::Table(table, TableMode::RowExclusive))
+    }
+
+    /// Whether the step may give the table a key that it did not have.
+    pub fn may_add_key(&self, table: &'static str) -> bool {
+        let changes_keys =
+            |lock: &Lock| matches!(lock, Lock::Row(of, _, RowMode::Update) if *of == table);
+        self.writes(table)
+            && self.locks.iter().any(changes_keys)
+            && !self.text.starts_with("delete")
+    }
+
+    pub fn is_plain_insert(&self) -> bool {
+        self.text.starts_with("insert") && !self.text.contains("on conflict")
+    }
+
     pub fn may_be_conflict_free(&self) -> bool {
         self.conflict_free != When::Never
     }
@@ -154,12 +187,9 @@ impl Step {
         self.fill(last, "")
     }
 
-    /// The statement that must give `outcome` in a serial run. A queue read promises only that its
-    /// rows match, so it is asked for those rows.
-    pub fn serial_statement(&self, last: i64, outcome: &Outcome) -> Statement {
-        if !self.queue_read.holds(outcome) {
-            return self.statement(last);
-        }
+    /// The statement that must give `outcome` in a serial run, for a queue read. That promises only
+    /// that its rows match, so it is asked for those rows.
+    pub fn pinned_statement(&self, last: i64, outcome: &Outcome) -> Statement {
         let keys = outcome.rows().iter().filter_map(|row| row.first());
         // No row has the key 0, and the list must not be empty.
         let keys: Vec<&str> = keys.map(String::as_str).chain(["0"]).collect();

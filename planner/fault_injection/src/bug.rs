@@ -131,6 +131,8 @@ bugs! {
     FailedReadsUnchecked = "h70",
     /// A locking query that does not fill its LIMIT counts as a queue read.
     UnfilledLimitAsQueueRead = "h71",
+    /// A locking query stays a queue read although its block inserts into the table.
+    InsertKeepsQueueRead = "h71i",
     /// The input of a view counts as the locked input of a queue read.
     ViewInputAsQueueRead = "h71v",
     /// A repeated query compares only the number of rows.
@@ -281,4 +283,8 @@ bugs! {
     KeepsRewrittenValues = "h151",
     /// A source keeps the rows of a partition that is gone upstream.
     KeepsDroppedPartition = "h152",
+    /// A read of some columns depends only on the existence of its rows, so an update is lost.
+    UsedColumnsUnchecked = "h155",
+    /// A block moves to a catalog in which its names mean other objects.
+    MoveIgnoresNames = "h156",
 }

@@ -20,7 +20,7 @@ pub use crate::access::catalog::{
     Arrangement, CatalogOracle, Check, Definitions, OptimizerCatalog, StoredKey, StoredRelation,
     TableIndexDef,
 };
-pub use crate::access::footprint::Footprint;
+pub use crate::access::footprint::{Footprint, UsedColumns};
 pub use crate::access::lookup::{KeyColumn, KeyExpr, LookupKeys, key_datum};
 pub use crate::transform::Zone;
 pub use bind::{BoundPath, BoundSelect, bind_block, bind_dataflow_settings, bind_mir};

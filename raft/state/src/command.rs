@@ -16,7 +16,7 @@ use catalog::external::External;
 use catalog::functions::UserFunction;
 use catalog::grants::{DefaultsOf, Grant};
 use catalog::logins::{AccessToken, LoginRule, TokenHash};
-use catalog::predicate::Predicate;
+use catalog::predicate::{Predicate, RowSelection};
 use catalog::replacement::Replacement;
 use catalog::replan::NextPlan;
 use catalog::rules::Rule;
@@ -327,6 +327,14 @@ pub enum Check {
     /// The parts are durable, and become part of the table. At most one for each shard. It is here
     /// because [`Txn`] cannot get fields.
     Loaded(Box<Load>),
+    /// The rows are as many as at `since`, and have the same values in these columns. Used from
+    /// feature level 4 on.
+    ColumnsUnchanged {
+        shard: ShardId,
+        rows: RowSelection,
+        columns: Vec<usize>,
+        since: Timestamp,
+    },
 }
 
 /// Changes to one shard. Apply assigns their timestamp.

@@ -8,6 +8,7 @@
 
 mod batch;
 mod changes;
+mod column_changes;
 mod covering;
 mod cursor;
 mod forest;
@@ -33,6 +34,7 @@ use repr::{Diff, Row, RowPacker, RowRef, ShardId, Timestamp};
 
 pub use batch::Batch;
 pub use batch::{BatchBuilder, Entry, consolidate, hash_row_key};
+pub(crate) use column_changes::ColumnDifference;
 pub(crate) use covering::{Covering, CoveringBuffers};
 pub use cursor::Cursor;
 pub use cursor::Place;

@@ -590,7 +590,7 @@ fn names_looked_up_in_a_transaction_are_checked_when_it_commits() {
             a.run(write)
                 .await
                 .unwrap_or_else(|e| panic!("{write}: {}", harness::sql::error_text(&e)));
-            b.run(&format!("create table other{n} (v int)"))
+            b.run(&format!("alter table named rename to other{n}; create table named (v int)"))
                 .await
                 .expect("create");
             assert_eq!(a.state("commit").await, "40001", "{write}");

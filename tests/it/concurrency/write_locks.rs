@@ -25,6 +25,16 @@ pub async fn after_wait(waiter: &Sql, statement: &str, holder: &Sql, end: &str) 
     tokio::join!(waiter.state(statement), release).0
 }
 
+/// Runs a block with a statement of another session between its two parts. Returns the SQLSTATE of the
+/// second part and the commit.
+pub async fn interleaved(own: &Sql, other: &Sql, [first, between, second]: [&str; 3]) -> String {
+    must(own, &format!("begin; {first}")).await;
+    must(other, between).await;
+    let state = own.state(&format!("{second}; commit")).await;
+    must(own, "rollback").await;
+    state
+}
+
 fn add(key: u32) -> String {
     format!("update t set v = v + 1 where k = {key}")
 }

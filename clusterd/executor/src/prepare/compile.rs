@@ -156,13 +156,17 @@ impl Definitions for ViewDefinitions<'_> {
 }
 
 /// Compiles a plan. The flag tells whether it contains values that are valid only for this
-/// statement: then it must not be cached.
+/// statement: then it must not be cached. The plan reads none of the `skipped` arrangements.
 pub fn compile(
     mut plan: Plan,
     values: &StatementValues<'_>,
     options: CompileOptions,
+    skipped: BTreeSet<GlobalId>,
 ) -> Result<(Compiled, bool)> {
-    let mut compiler = Compiler::new(values, options);
+    let mut compiler = Compiler {
+        skipped,
+        ..Compiler::new(values, options)
+    };
     let now_param = options
         .client_params
         .filter(|index| lift_now(&mut plan, *index));
@@ -280,7 +284,13 @@ impl<'a> Compiler<'a> {
                 }
                 let rows_max = select.rows_max();
                 self.any_time |= select.as_of.is_some();
-                let unoptimized = select.as_of.is_some().then(|| Box::new(select.clone()));
+                let locked = select.effects.iter().find_map(Effect::locked_rows);
+                let has_other_inputs = locked.is_some_and(|locked| {
+                    locked.tables.iter().any(|table| !table.is_alone)
+                        || select.mir.depends_on().len() > locked.tables.len()
+                });
+                let unoptimized =
+                    (has_other_inputs || select.as_of.is_some()).then(|| Box::new(select.clone()));
                 let exec = self.select(select.mir, select.finishing, rows_max)?;
                 Compiled::Select(Arc::new(CompiledSelect {
                     exec,

@@ -1,6 +1,6 @@
 //! Binds the [parameters that come from settings](session::statement::setting_params).
 
-use super::{Preparer, Sources, block_in_place_if, preparer};
+use super::{Preparer, block_in_place_if, preparer};
 use repr::error::Result;
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
@@ -44,9 +44,7 @@ pub fn bind_settings<'p>(
         lifts_settings: false,
         ..preparer(attempt)
     };
-    let (mut again, _) = planner.plan(point, prepared.source.clone(), Sources::Any)?;
-    if planner.misses_own_writes(&again.compiled, point) {
-        (again, _) = planner.plan(point, prepared.source.clone(), Sources::Tables)?;
-    }
+    let from = |sources| Ok(planner.plan(point, prepared.source.clone(), sources)?.0);
+    let again = planner.seeing_own_writes(from, |again| &again.compiled, point)?;
     Ok((Arc::new(again), Cow::Borrowed(client)))
 }

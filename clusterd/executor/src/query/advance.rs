@@ -8,6 +8,7 @@
 
 use super::plan_read::PlanRead;
 use super::{ANY_ANSWER, finish};
+use crate::transaction::conflict;
 use crate::transaction::refresh::{RefreshError, keeps_definitions, refresh};
 use fault_injection::Bug;
 use repr::Row;
@@ -21,10 +22,33 @@ use session::transaction::{Transaction, TransactionBlock};
 /// Moves the transaction past the commits of those whose locks it has got.
 pub async fn advance(attempt: &mut Attempt<'_>) -> Result<(), RefreshError> {
     let latest = latest_state(attempt.adapter);
-    if attempt.txn.reads().repeatable_count() > 0 {
+    if attempt.txn.reads().has_repeatable() {
         Box::pin(confirm_answers(attempt, &latest)).await;
     }
     refresh(attempt, latest)
+}
+
+/// As [`advance`], for a block that can do without the move. It stays if the move would pass new rows
+/// of a locking query with an unfilled LIMIT, so that it can still commit without writing.
+pub async fn advance_if_harmless(attempt: &mut Attempt<'_>) {
+    let (txn, latest) = (&*attempt.txn, latest_state(attempt.adapter));
+    let point = txn.snapshot().read_point();
+    if !point.is_some_and(|point| txn.reads().has_outdated_batch(point, &latest.state)) {
+        let _ = advance(attempt).await;
+    }
+}
+
+/// For a block without writes, whose reads no commit checks: it may have moved past changes on the
+/// assumption that a query is a queue read.
+pub async fn check_passed_changes(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
+    let Some(point) = attempt.txn.snapshot().read_point().cloned() else {
+        return Ok(());
+    };
+    confirm_answers(attempt, &point).await;
+    match attempt.txn.reads().passed_change(&point) {
+        Some(shard) => Err(Failure::Rejected(conflict::at_commit(attempt, shard))),
+        None => Ok(()),
+    }
 }
 
 /// A query that fails, or gives another answer, keeps its reads, whose checks then stop the move.

@@ -7,11 +7,11 @@
 use batch_executor::KeyBounds;
 use catalog::predicate::{Comparison, Operator, Predicate};
 use repr::{Datum, Row, RowRef, ShardId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::{Mutex, PoisonError};
 
-/// After more visits, the whole table counts as read.
+/// After more visits, only the conditions of the query describe its rows.
 const VISITS_MAX: usize = 500;
 
 /// The visits of some tables. A table is removed when it is read in any other way.
@@ -27,7 +27,7 @@ impl IndexReads {
         self.note(shard, Vec::new);
     }
 
-    /// The query goes on later, so its visits say nothing about any table.
+    /// The query has failed or goes on later, so its visits say nothing about any table.
     pub fn note_unfinished(&self) {
         self.0
             .lock()
@@ -42,31 +42,31 @@ impl IndexReads {
         });
     }
 
-    /// Notes a span by its first column. Its ends count as included, and NULL sorts last. `stopped_at`
-    /// is the value at which the read has stopped early, with whether it went backwards.
+    /// Notes a span by the leading columns in which its ends are equal, and by the next column. Its
+    /// ends count as included, and NULL sorts last. `stopped_at` is the key at which the read has
+    /// stopped early, with whether it went backwards.
     pub fn note_span(
         &self,
         shard: ShardId,
         columns: &[usize],
         (from, to): &KeyBounds<'_>,
-        stopped_at: Option<(Datum<'_>, bool)>,
+        stopped_at: Option<(&[Datum<'_>], bool)>,
     ) {
-        let (column, from, to) = (columns[0], first_value(from), first_value(to));
         let (from, to) = match stopped_at {
-            Some((value, true)) => (Some(value), to),
-            Some((value, false)) => (from, Some(value)),
-            None => (from, to),
+            Some((key, true)) => (key, values(to)),
+            Some((key, false)) => (values(from), key),
+            None => (values(from), values(to)),
         };
-        let or_null = |from| {
-            vec![
-                compare(column, Operator::GreaterOrEqual, from),
-                compare(column, Operator::Equal, Datum::Null),
-            ]
-        };
-        let from = from.map(or_null);
-        let to = to.filter(|to| !to.is_null());
-        let to = to.map(|to| vec![compare(column, Operator::LessOrEqual, to)]);
-        self.note(shard, || from.into_iter().chain(to).collect());
+        let ends = columns.iter().zip(from.iter().zip(to));
+        let equal = ends.take_while(|(_, (from, to))| from == to);
+        let mut clauses = Vec::from_iter(
+            equal.map(|(column, (value, _))| vec![compare(*column, Operator::Equal, *value)]),
+        );
+        let at = clauses.len();
+        if let Some(column) = columns.get(at) {
+            clauses.extend(between(*column, from.get(at).copied(), to.get(at).copied()));
+        }
+        self.note(shard, || clauses);
     }
 
     fn note(&self, shard: ShardId, clauses: impl FnOnce() -> Vec<Vec<Comparison>>) {
@@ -85,8 +85,37 @@ impl IndexReads {
     /// The tables that were read through indexes, and only so.
     pub fn finish(self) -> impl Iterator<Item = (ShardId, Vec<Predicate>)> {
         let tables = self.0.into_inner().unwrap_or_else(PoisonError::into_inner);
-        tables.into_iter().filter(|(_, visits)| !visits.is_empty())
+        let visited = tables.into_iter().filter(|(_, visits)| !visits.is_empty());
+        visited.map(|(shard, visits)| (shard, merged(visits)))
     }
+}
+
+/// Makes one predicate of those with a single clause, so that the query's conditions are not repeated
+/// for each of them.
+fn merged(mut visits: Vec<Predicate>) -> Vec<Predicate> {
+    let single = visits.extract_if(.., |visit| visit.clauses.len() == 1);
+    let any = BTreeSet::from_iter(single.flat_map(|visit| visit.clauses).flatten());
+    if !any.is_empty() {
+        let clauses = vec![Vec::from_iter(any)];
+        visits.push(Predicate { clauses });
+    }
+    visits
+}
+
+fn between(
+    column: usize,
+    from: Option<Datum<'_>>,
+    to: Option<Datum<'_>>,
+) -> impl Iterator<Item = Vec<Comparison>> + use<> {
+    let from = from.map(|from| {
+        vec![
+            compare(column, Operator::GreaterOrEqual, from),
+            compare(column, Operator::Equal, Datum::Null),
+        ]
+    });
+    let to = to.filter(|to| !to.is_null());
+    let to = to.map(|to| vec![compare(column, Operator::LessOrEqual, to)]);
+    from.into_iter().chain(to)
 }
 
 fn compare(column: usize, operator: Operator, value: Datum<'_>) -> Comparison {
@@ -97,9 +126,9 @@ fn compare(column: usize, operator: Operator, value: Datum<'_>) -> Comparison {
     }
 }
 
-fn first_value<'a>(bound: &Bound<&[Datum<'a>]>) -> Option<Datum<'a>> {
+fn values<'k, 'a>(bound: &Bound<&'k [Datum<'a>]>) -> &'k [Datum<'a>] {
     match bound {
-        Bound::Included(key) | Bound::Excluded(key) => key.first().copied(),
-        Bound::Unbounded => None,
+        Bound::Included(key) | Bound::Excluded(key) => key,
+        Bound::Unbounded => &[],
     }
 }

@@ -8,6 +8,7 @@
 //!
 //! [`reads`] decides what the commit checks.
 
+mod pinned;
 mod reads;
 
 use crate::query::{Budget, finished_rows};
@@ -17,14 +18,14 @@ use crate::transaction::locks::{self, lock_or_retry, lock_relations};
 use catalog::ItemKind;
 use catalog::lock_mode::RowLockMode;
 use fault_injection::Bug;
-use optimizer::optimize::SelectExec;
 use plan::Finishing;
 use planner::statement::{LockWait, LockedKey, LockedRows, LockedTable};
-use reads::LockingQuery;
+use reads::{LockingQuery, Selection};
 use repr::{Datum, Feature, Row, RowArena, ShardId, SqlError, SqlState, SqlType, Timestamp};
 use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
+use session::statement::compiled::CompiledSelect;
 use session::statement::params::Params;
 use session::transaction::Transaction;
 use session::transaction::failure::{Failure, LockRetry};
@@ -56,19 +57,30 @@ struct Table<'a> {
     key: Option<(&'a LockedKey, Vec<SqlType>)>,
 }
 
+impl Table<'_> {
+    /// The table's key in a row of the answer.
+    fn key_of(&self, columns: &[Datum<'_>]) -> Option<Row> {
+        let (arena, (key, types)) = (RowArena::new(), self.key.as_ref()?);
+        let values = key.places.iter().zip(types);
+        let values = values.map(|(place, ty)| columns[*place].key_canonical(ty, &arena));
+        Some(Row::pack(values))
+    }
+}
+
 /// The locks for one row of the answer.
 type Choice = Vec<LockTarget>;
 
 /// Runs a query with a locking clause.
 pub(super) async fn select_locked(
     attempt: &mut Attempt<'_>,
-    exec: &SelectExec,
+    select: &CompiledSelect,
     locked: &LockedRows,
     finishing: &Finishing,
     params: &Params,
     point: &ReadPoint,
     budget: &Budget,
 ) -> Result<Vec<Row>, Failure> {
+    let exec = &select.exec;
     attempt
         .txn
         .status()
@@ -105,15 +117,12 @@ pub(super) async fn select_locked(
     let mut rows = found.await?.in_memory()?;
     let reads = attempt.txn.reads_mut().close_scope(scope);
     let is_filled = wider.limit.is_some_and(|limit| rows.len() as u64 >= limit);
-    let query = LockingQuery::new(
-        attempt.txn,
-        exec,
-        &mut tables,
-        &reads,
-        point,
-        skips,
-        is_filled,
-    );
+    let selection = if skips {
+        Selection::SkipsLocked
+    } else {
+        Selection::of(attempt.context, &wider, rows.len())
+    };
+    let mut query = LockingQuery::new(attempt.txn, exec, &mut tables, &reads, point, selection);
     let done = if tables.is_empty() {
         Ok(())
     } else if skips {
@@ -127,7 +136,7 @@ pub(super) async fn select_locked(
         )
         .await
     } else {
-        let order = query.is_queue_read().then_some(&reads);
+        let order = query.takes_first_rows().then_some(&reads);
         lock_rows(attempt, &tables, &rows, locked, order, point).await
     };
     if let Err(failure) = done {
@@ -136,6 +145,22 @@ pub(super) async fn select_locked(
             .reads_mut()
             .add_without_rows(reads, UncheckedRead::LockError);
         return Err(failure);
+    }
+    if query.needs_pinned_reads() {
+        let pinned = match &select.unoptimized {
+            Some(plan) => {
+                Box::pin(pinned::reads(
+                    attempt,
+                    (plan, &params),
+                    &tables,
+                    &rows,
+                    point,
+                ))
+                .await
+            }
+            None => None,
+        };
+        query.add_pinned_reads(attempt.txn, pinned);
     }
     query.record(attempt, &tables, reads, &rows, (&wider, &params), point);
     let offset = usize::try_from(finishing.offset).unwrap_or(usize::MAX);
@@ -484,22 +509,17 @@ fn not_obtained(attempt: &Attempt<'_>, tables: &[Table<'_>], wanted: &[LockTarge
 }
 
 fn locks_of(tables: &[Table<'_>], row: &Row, since: Timestamp) -> Choice {
-    let (arena, columns) = (RowArena::new(), row.unpack());
+    let columns = row.unpack();
     let locks = tables.iter().map(|table| {
         let mode = table.mode;
         let shard = table.shard;
-        let Some((key, types)) = &table.key else {
+        let (Some((key, _)), Some(row)) = (&table.key, table.key_of(&columns)) else {
             return LockTarget {
                 object: LockObject::Table { shard },
                 mode,
                 read: None,
             };
         };
-        let values = key.places.iter().zip(types);
-        let values: Vec<Datum<'_>> = values
-            .map(|(place, ty)| columns[*place].key_canonical(ty, &arena))
-            .collect();
-        let row = Row::pack_slice(&values);
         LockTarget {
             object: LockObject::Row {
                 shard,

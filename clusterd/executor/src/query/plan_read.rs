@@ -2,6 +2,7 @@
 
 use super::arranged::PeekContext;
 use super::arranged::{ArrangementError, peek_request};
+use super::index_reads::IndexReads;
 use super::past::check_not_replaced;
 use super::run::{QueryRun, RunError};
 use super::view::TableView;
@@ -17,14 +18,13 @@ use optimizer::optimize::{BoundPath, QueryInputs, SelectExec, SelectPath};
 use plan::{Dataflow, Finishing, Mfp, Mir};
 use protocol::monitoring::Wait;
 use repr::error::ErrorKind;
-use repr::{ClusterId, GlobalId, Row, ShardId, SqlError, Timestamp};
+use repr::{ClusterId, GlobalId, Row, SqlError, Timestamp};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::monitoring::reports::Reports;
 use session::statement::params::Params;
 use session::statement::values::with_values;
 use session::transaction::failure::Failure;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 #[derive(Clone, Copy)]
@@ -51,7 +51,9 @@ impl PlanRead<'_> {
         if let Some(rows) = self.look_up_in_index(attempt, params) {
             return Ok(Answer::Memory(rows));
         }
-        let read_before = read_set::whole_tables(attempt.txn, exec);
+        let watched = read_set::watch_indexes(attempt.txn, exec, point)
+            .filter(|_| as_of.is_none())
+            .map(|visits| (attempt.txn.reads_mut().open_scope(), visits));
         let bound = bind_reads(attempt, exec, params, point, as_of)?;
         let view = match as_of {
             Some(ts) => {
@@ -73,7 +75,12 @@ impl PlanRead<'_> {
                 Ok(Answer::Memory(rows?))
             }
             BoundPath::Batch { mir, inputs } => {
-                Box::pin(self.interpret(attempt, &mir, &inputs, &view, &read_before)).await
+                let visits = watched.as_ref().map(|(_, visits)| visits);
+                let rows = Box::pin(self.interpret(attempt, &mir, &inputs, &view, visits)).await;
+                if let Some((scope, visits)) = watched {
+                    read_set::narrow(attempt.txn, scope, visits);
+                }
+                rows
             }
             BoundPath::Peek { keys, .. } if keys.is_empty() => Ok(Answer::Memory(vec![])),
             BoundPath::Peek {
@@ -104,14 +111,13 @@ impl PlanRead<'_> {
         (rows.len() <= 1 || !self.finishing.order_by.is_empty() || !is_page).then_some(rows)
     }
 
-    /// `read_before`: the tables that counted as read whole before this query.
     async fn interpret(
         &self,
         attempt: &mut Attempt<'_>,
         mir: &Mir,
         inputs: &QueryInputs,
         view: &TableView,
-        read_before: &BTreeSet<ShardId>,
+        visits: Option<&IndexReads>,
     ) -> Result<Answer, Failure> {
         let PlanRead {
             exec,
@@ -129,27 +135,23 @@ impl PlanRead<'_> {
         // the same order for each page.
         let skips = (finishing.offset > 0).then_some(u64::MAX);
         let wanted = finishing.wanted().or(skips).filter(|_| unordered);
-        let visits = read_set::watch_indexes(attempt.txn, exec, read_before, point)
-            .filter(|_| as_of.is_none());
         let run = QueryRun {
             mir,
             inputs,
             view,
             budget,
             demand: budget.demand(wanted, finishing),
-            visits: visits.as_ref(),
+            visits,
             work_rows_max: u64::MAX,
         };
-        let rows = run.rows(attempt, point.state.catalog()).await;
+        let rows = run.rows(attempt, point, as_of).await;
+        if let (Err(_), Some(visits)) = (&rows, visits) {
+            visits.note_unfinished();
+        }
         *attempt.reports_mut() = Reports::default();
         // The query has outgrown this node, or its reads the network.
         let too_large = match rows {
-            Ok(rows) => {
-                if let Some(visits) = visits {
-                    read_set::narrow(attempt.txn, visits);
-                }
-                return Ok(rows);
-            }
+            Ok(rows) => return Ok(rows),
             Err(RunError::Here(error)) if error.kind() == ErrorKind::OutOfMemory => error,
             Err(RunError::Here(error)) => return Err(error.into()),
             Err(RunError::Network(error)) => error,

@@ -4,12 +4,12 @@ use super::index_reads::IndexReads;
 use super::is_definition;
 use crate::prepare::compile::ViewDefinitions;
 use fault_injection::Bug;
-use optimizer::optimize::{BoundPath, CatalogOracle, SelectExec};
+use optimizer::optimize::{BoundPath, CatalogOracle, SelectExec, SelectPath, UsedColumns};
 use repr::{Feature, ShardId};
 use session::adapter::read_point::ReadPoint;
 use session::statement::params::Params;
 use session::transaction::Transaction;
-use session::transaction::reads::Read;
+use session::transaction::reads::{Read, ReadScope};
 use std::collections::BTreeSet;
 
 /// Records the reads of a transaction that may still write.
@@ -30,9 +30,20 @@ pub(super) fn remember_reads(
             shard, space, keys, ..
         } => {
             let (shard, space) = (*shard, *space);
-            keys.iter()
-                .cloned()
-                .for_each(|key| txn.read(Read::Key { shard, space, key }));
+            let columns = match &exec.path {
+                SelectPath::Lookup { table, .. } if checks_columns(txn, shard, point) => {
+                    exec.footprint.columns_of_only_input(*table)
+                }
+                _ => UsedColumns::All,
+            };
+            for key in keys {
+                txn.read(Read::KeyColumns {
+                    shard,
+                    space,
+                    key: key.clone(),
+                    columns: columns.clone(),
+                });
+            }
         }
         _ if Bug::ViewReadsUnchecked.is_active() && !exec.arrangements().is_empty() => {}
         BoundPath::Constant { .. }
@@ -59,9 +70,16 @@ fn remember_footprint(
     let Some(rows) = rows.flatten() else {
         return txn.read_tables(exec.shards.iter().copied());
     };
-    for (shard, predicate) in rows {
+    for (shard, predicate, mut columns) in rows {
+        if !checks_columns(txn, shard, point) {
+            columns = UsedColumns::All;
+        }
         if txn.committed_shard(point, shard).is_some() {
-            txn.read(Read::Rows { shard, predicate });
+            txn.read(Read::Rows {
+                shard,
+                predicate,
+                columns,
+            });
         } else {
             txn.read(Read::Table(shard));
         }
@@ -70,6 +88,12 @@ fn remember_footprint(
             txn.rely_on(point, table);
         }
     }
+}
+
+/// Whether the commit can compare single columns of the table.
+fn checks_columns(txn: &Transaction, shard: ShardId, point: &ReadPoint) -> bool {
+    point.state.catalog().level.has(Feature::ColumnReadChecks)
+        && txn.committed_shard(point, shard).is_some()
 }
 
 /// Records the versions of the objects that were read: what was read through a view is valid
@@ -88,15 +112,6 @@ fn remember_definitions(txn: &mut Transaction, exec: &SelectExec) {
     }
 }
 
-/// The tables of a query that count as read whole.
-pub(super) fn whole_tables(txn: &Transaction, exec: &SelectExec) -> BTreeSet<ShardId> {
-    exec.shards
-        .iter()
-        .copied()
-        .filter(|shard| txn.reads().has_table(*shard))
-        .collect()
-}
-
 /// Whether the commit checks the reads of queries. A single SELECT commits nothing.
 pub(super) fn checks_reads(txn: &Transaction) -> bool {
     !txn.status().is_read_committed()
@@ -104,28 +119,32 @@ pub(super) fn checks_reads(txn: &Transaction) -> bool {
         && (!txn.status().is_single() || txn.current().is_writing())
 }
 
-/// Watches the tables that count as read whole because of this query, and did not `before`.
+/// Watches the tables of a query whose reads can be narrowed to the visited ranges of indexes.
 pub(super) fn watch_indexes(
     txn: &Transaction,
     exec: &SelectExec,
-    before: &BTreeSet<ShardId>,
     point: &ReadPoint,
 ) -> Option<IndexReads> {
-    // An arrangement depends on rows of its tables that no index of these has shown.
     let catalog = point.state.catalog();
+    if !matches!(exec.path, SelectPath::Batch { .. })
+        || !checks_reads(txn)
+        || !catalog.level.has(Feature::ConditionReadChecks)
+    {
+        return None;
+    }
+    // An arrangement depends on rows of its tables that no index of these has shown.
     let arranged = exec.arrangements().into_iter();
     let plans = arranged.filter_map(|(export, _)| catalog.item(export)?.plan());
     let arranged: BTreeSet<ShardId> = plans.flat_map(|plan| &plan.shards).copied().collect();
-    let whole = whole_tables(txn, exec).into_iter();
-    let whole = whole.filter(|shard| !arranged.contains(shard));
-    let new = whole
-        .filter(|shard| !before.contains(shard) && txn.committed_shard(point, *shard).is_some());
-    IndexReads::of(new).filter(|_| catalog.level.has(Feature::ConditionReadChecks))
+    let tables = exec.shards.difference(&arranged).copied();
+    IndexReads::of(tables.filter(|shard| txn.committed_shard(point, *shard).is_some()))
 }
 
-/// Replaces the reads of whole tables by what the query has visited.
-pub(super) fn narrow(txn: &mut Transaction, visits: IndexReads) {
-    for (shard, predicates) in visits.finish() {
-        txn.reads_mut().narrow(shard, predicates);
+/// Narrows the reads of a query, which are those of `scope`, to the ranges that it has visited.
+pub(super) fn narrow(txn: &mut Transaction, scope: ReadScope, visits: IndexReads) {
+    let mut reads = txn.reads_mut().close_scope(scope);
+    for (shard, visited) in visits.finish() {
+        reads.restrict(shard, &visited);
     }
+    txn.reads_mut().add(reads);
 }

@@ -11,14 +11,14 @@ use super::relations::{GatewayRelations, ReadingSession};
 use super::view::TableView;
 use super::{Budget, cursor};
 use batch_executor::{Answer, OutputSpec};
-use catalog::Catalog;
 use fault_injection::Bug;
 use optimizer::optimize::{Execution, QueryInputs};
 use plan::mir::Id;
 use plan::{Mir, eval};
 use repr::error::{ErrorKind, Result};
-use repr::{SqlError, SqlState};
+use repr::{SqlError, SqlState, Timestamp};
 use session::Attempt;
+use session::adapter::read_point::ReadPoint;
 use session::statement::cost::{is_cheap, is_small};
 
 /// Rows that a query may read, join or sort without `block_in_place`: about a millisecond of work.
@@ -49,9 +49,14 @@ pub(super) enum RunError {
 }
 
 impl QueryRun<'_> {
-    /// `catalog` is that of the read point.
-    pub async fn rows(&self, attempt: &Attempt<'_>, catalog: &Catalog) -> Result<Answer, RunError> {
-        let ts = self.view.ts;
+    pub async fn rows(
+        &self,
+        attempt: &Attempt<'_>,
+        point: &ReadPoint,
+        as_of: Option<Timestamp>,
+    ) -> Result<Answer, RunError> {
+        // The transaction's own writes have a later time, which no arrangement may have reached.
+        let (catalog, ts) = (point.state.catalog(), as_of.unwrap_or(point.ts));
         let arranged =
             ArrangedInputs::open(PeekContext::of(attempt), self.inputs, catalog, ts).await;
         let mut arranged = arranged.map_err(RunError::InCluster)?;

@@ -140,7 +140,7 @@ impl OpenIndex for TableIndexReader<'_> {
         let mut noting = |row: RowRef<'_>, diff| {
             let next = sink(row, diff);
             if visits.is_some() && next != Ok(Next::More) {
-                stopped_at = Some(Row::pack_slice(&[row.column(self.columns[0])]));
+                stopped_at = Some(Row::pack(self.columns.iter().map(|at| row.column(*at))));
             }
             next
         };
@@ -151,7 +151,8 @@ impl OpenIndex for TableIndexReader<'_> {
             })
         });
         if let Some(visits) = visits {
-            let stopped_at = stopped_at.as_ref().map(|at| (at.column(0), backwards));
+            let stopped_at = stopped_at.as_ref().map(|key| key.unpack());
+            let stopped_at = stopped_at.as_deref().map(|key| (key, backwards));
             span.with_bounds(|of| visits.note_span(self.shard.id(), &self.columns, of, stopped_at));
         }
         cancel.check()?;

@@ -182,7 +182,7 @@ pub fn check_begun(attempt: &mut Attempt<'_>, statement: &str, chain: bool) -> R
 /// The modes that AND CHAIN passes to the next transaction: those that apply now, which
 /// includes READ ONLY set after a savepoint.
 pub fn modes(context: &Context, txn: &Transaction) -> [TransactionMode; 3] {
-    let level = if context.settings.known("transaction_isolation") == "serializable" {
+    let level = if context.settings.asks_for_serializable() {
         IsolationLevel::Serializable
     } else if context.settings.read_committed() {
         IsolationLevel::ReadCommitted

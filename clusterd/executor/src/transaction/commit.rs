@@ -131,7 +131,7 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
             Some(Failure::Locking(LockRetry::Blocked(unlocked)))
         }
         Outcome::Conflict { shard: Some(shard) }
-            if attempt.txn.status().is_block() && attempt.txn.reads().repeatable_count() == 0 =>
+            if attempt.txn.status().is_block() && !attempt.txn.reads().has_repeatable() =>
         {
             Some(Failure::Rejected(conflict::at_commit(attempt, shard)))
         }

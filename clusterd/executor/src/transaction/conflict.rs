@@ -1,6 +1,7 @@
 //! The error (40001) for a block that has conflicted over a table.
 
 use crate::transaction::refresh::RefreshError;
+use catalog::predicate::{Predicate, RowSelection};
 use node::env::locks;
 use repr::{ShardId, SqlError};
 use session::Attempt;
@@ -25,6 +26,13 @@ impl ConflictKind {
             Check::KeyUnchanged { shard, .. }
             | Check::KeyExists { shard, .. }
             | Check::KeyKept { shard, .. } => (*shard, ConflictKind::Row),
+            Check::ColumnsUnchanged { shard, rows, .. } => match rows {
+                RowSelection::Key { .. } => (*shard, ConflictKind::Row),
+                RowSelection::Matching(of) if *of == [Predicate::default()] => {
+                    (*shard, ConflictKind::Table)
+                }
+                RowSelection::Matching(_) => (*shard, ConflictKind::Predicate),
+            },
             Check::RowsUnchanged { shard, .. } => (*shard, ConflictKind::Predicate),
             Check::ShardUnchanged { shard, .. } => (*shard, ConflictKind::Table),
             Check::KeyReferenced { shard, .. } | Check::KeyRemoved { shard, .. } => {

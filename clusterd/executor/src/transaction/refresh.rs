@@ -6,6 +6,7 @@
 //!
 //! The lease stays at the first read point: foreign keys and large changes refer to earlier times.
 
+use super::names;
 use catalog::item::keys_of;
 use catalog::{Catalog, Item};
 use fault_injection::Bug;
@@ -54,6 +55,7 @@ pub async fn refresh_if_read_committed(attempt: &mut Attempt<'_>) -> Result<()> 
 
 fn move_to(attempt: &mut Attempt<'_>, mut new: ReadPoint) -> Result<(), RefreshError> {
     let txn = &mut *attempt.txn;
+    depend_on_changed_names(txn, &attempt.context.database, &new);
     let Some(old) = txn.snapshot().read_point().filter(|old| old.ts < new.ts) else {
         return Ok(());
     };
@@ -101,6 +103,21 @@ fn move_to(attempt: &mut Attempt<'_>, mut new: ReadPoint) -> Result<(), RefreshE
         txn.reads_mut().set_definitions(definitions);
     }
     Ok(())
+}
+
+/// If a name that a block has used means something else at the later point, the block keeps its
+/// catalog, and its commit plans its statements again.
+fn depend_on_changed_names(txn: &mut Transaction, database: &str, new: &ReadPoint) {
+    let Some(old) = txn.snapshot().read_point() else {
+        return;
+    };
+    let (old, new) = (old.state.catalog(), new.state.catalog());
+    let has_changed = old.version < new.version
+        && !txn.status().is_read_committed()
+        && !txn.depends_on_catalog()
+        && later_definitions(txn, old, new).is_some()
+        && !names::mean_the_same(txn, database, old, new);
+    txn.read_catalog_if(has_changed && !Bug::MoveIgnoresNames.is_active());
 }
 
 /// The versions in `new` of the objects that the transaction has used; `None` if its answers may

@@ -6,7 +6,7 @@ use crate::run::replay::{notice_changed_rights, plan_again};
 use crate::run::retry::{self, QUEUED_RETRIES_MAX, Retry, Retryable};
 use crate::run::rollback::rollback_block;
 use executor::notify::{begin_to_listen, settle_listening};
-use executor::query::advance::advance;
+use executor::query::advance::{advance, check_passed_changes};
 use executor::transaction::block::{begin_chained, check_begun, end_single_statement, modes};
 use executor::transaction::commit::send_transaction;
 use executor::transaction::conflict;
@@ -70,6 +70,7 @@ pub(crate) async fn commit(session: &mut Session) -> Result<(), Failure> {
     if attempt.txn.status().is_block() {
         attempt.txn.end_savepoints();
     }
+    attempt.txn.settle_queue_reads();
     if attempt.txn.has_effects() {
         empty_temporary_tables(&mut attempt)?;
     }
@@ -81,7 +82,7 @@ pub(crate) async fn commit(session: &mut Session) -> Result<(), Failure> {
     let txn = &*attempt.txn;
     let is_single = txn.status().is_single();
     if is_single && txn.catalog_changes().history().count() == 0
-        || !txn.depends_on_catalog() && txn.reads().repeatable_count() == 0
+        || !txn.depends_on_catalog() && !txn.reads().has_repeatable()
     {
         return send_transaction(&mut attempt).await;
     }
@@ -99,6 +100,9 @@ pub(crate) async fn commit(session: &mut Session) -> Result<(), Failure> {
 }
 
 async fn commit_without_effects(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
+    if attempt.txn.reads().locking_count() > 0 {
+        Box::pin(check_passed_changes(attempt)).await?;
+    }
     if attempt.txn.snapshot().has_older_catalog() {
         Box::pin(plan_again(attempt)).await?;
     }

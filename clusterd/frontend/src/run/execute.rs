@@ -8,7 +8,7 @@ use executor::prepare::authorize::AuthorizationPhase;
 use executor::prepare::params::named_params;
 use executor::prepare::settings::bind_settings;
 use executor::prepare::{self, current_plan};
-use executor::query::advance::advance;
+use executor::query::advance::advance_if_harmless;
 use executor::query::{self, does_without_cluster};
 use executor::recency::wait_for_sources;
 use executor::transaction::durable_locks::check_locks;
@@ -29,6 +29,7 @@ use session::statement::output::{self, Output};
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
 use session::transaction::failure::Failure;
+use session::transaction::reads::Read;
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -57,7 +58,10 @@ pub(super) async fn execute(
     if attempt.txn.status().is_block() {
         attempt.begin();
     }
-    attempt.txn.read_catalog_if(current.reads_catalog);
+    if current.reads_catalog {
+        attempt.txn.read(Read::Catalog);
+        attempt.context.catalog_reads().clear();
+    }
     if !params.names.is_empty() {
         attempt.txn.catalog_changes_mut().history_mut().give_up();
     }
@@ -161,7 +165,7 @@ pub(super) async fn execute(
             && attempt.held_locks().are_newer();
         if attempt.durable_locks().are_newer() || has_waited_for_tables {
             // If it cannot see what the last holder has committed, its commit fails.
-            let _ = Box::pin(advance(attempt)).await;
+            Box::pin(advance_if_harmless(attempt)).await;
         }
     } else if matches!(current.compiled.plan(), Some(Plan::Ddl(DdlPlan::Alter(_))))
         && attempt.txn.snapshot().scratch().is_some()

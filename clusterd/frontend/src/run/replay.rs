@@ -31,6 +31,7 @@ use session::Attempt;
 use session::transaction::reads::Read;
 
 use executor::transaction::locks::check_definitions;
+use executor::transaction::names::{calls_same_functions, may_be_exchanged};
 use executor::transaction::refresh::keeps_definitions;
 use executor::transaction::scratch::apply_writes;
 use executor::transaction::snapshot::known_point;
@@ -59,7 +60,7 @@ use session::transaction::history::{
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tables::{Catalogs, calls_same_functions};
+use tables::Catalogs;
 
 /// Number of characters of a statement that an error shows.
 const STATEMENT_CHARS_SHOWN: usize = 200;
@@ -224,6 +225,14 @@ fn answer_of(
             params: params.clone(),
             hash: hash_of(rows.remaining()),
         }),
+        Output::Rows(rows) if prepared.reads_catalog && !rows.is_in_memory() => None,
+        Output::Rows(_) | Output::Complete(_)
+            if prepared.reads_catalog && compiled.plan().is_none() =>
+        {
+            let mut lookups = prepared.lookups.clone()?;
+            lookups.extend(attempt.context.catalog_reads().lookups()?);
+            uses(compiled, catalog).map(|_| Answer::OfNames(lookups))
+        }
         _ if prepared.reads_catalog => None,
         _ => uses(compiled, catalog).map(|_| Answer::OfRows),
     }
@@ -442,11 +451,21 @@ async fn step_again(
     if old.policies.changed_in(&again.policies, &catalog).is_some() {
         return Ok(false);
     }
+    let uses_the_same = |made: &CreatedIds| {
+        let used = rows_used(&old.compiled, &step.catalog);
+        let mut existing = used.clone().unwrap_or_default();
+        existing.retain(|(id, _)| !made.ids.contains_key(id));
+        used.map(|used| made.renumber(used)) == rows_used(&again.compiled, &catalog)
+            && !may_be_exchanged(&existing, &step.catalog, &catalog)
+            && same_columns(old, &again)
+    };
     let same = match &mut step.answer {
-        Answer::OfRows => {
-            let used = rows_used(&old.compiled, &step.catalog).map(|used| made.renumber(used));
-            let same = used == rows_used(&again.compiled, &catalog) && same_columns(old, &again);
-            same || Bug::DdlIgnoresNewerCatalog.is_active()
+        Answer::OfRows => uses_the_same(made) || Bug::DdlIgnoresNewerCatalog.is_active(),
+        Answer::OfNames(lookups) => {
+            let functions = attempt.context.catalog_functions(&catalog);
+            uses_the_same(made)
+                && again.lookups.is_some()
+                && lookups.iter().all(|lookup| lookup.holds_in(&*functions))
         }
         Answer::OfCatalog { params, hash } => {
             let Compiled::Select(select) = &again.compiled else {

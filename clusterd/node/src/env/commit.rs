@@ -19,7 +19,7 @@ use crate::env::locks::CommitLocks;
 use crate::env::pacing::BatchPacer;
 use crate::env::{Applied, Env, disk_full};
 use crate::outcome::unknown_outcome;
-use catalog::predicate::Predicate;
+use catalog::predicate::{Predicate, RowSelection};
 use catalog::rules::Rule;
 use fault_injection::Bug;
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -226,9 +226,13 @@ pub fn txn_bytes(txn: &Txn) -> usize {
 
 fn check_bytes(check: &Check) -> usize {
     let key = match check {
-        Check::RowsUnchanged { predicates, .. } => {
-            let comparisons = predicates.iter().flat_map(Predicate::comparisons);
-            return 48 + comparisons.map(|c| 8 + c.value.byte_len()).sum::<usize>();
+        Check::RowsUnchanged { predicates, .. } => return 48 + predicate_bytes(predicates),
+        Check::ColumnsUnchanged { rows, columns, .. } => {
+            let of_rows = match rows {
+                RowSelection::Key { key, .. } => key.byte_len(),
+                RowSelection::Matching(predicates) => predicate_bytes(predicates),
+            };
+            return 48 + of_rows + 3 * columns.len();
         }
         Check::Locks(locks) => return 24 * locks.len(),
         Check::Loaded(load) => {
@@ -250,6 +254,11 @@ fn check_bytes(check: &Check) -> usize {
         | Check::LocksHeld { .. } => None,
     };
     48 + key.map_or(0, |key| key.byte_len())
+}
+
+fn predicate_bytes(predicates: &[Predicate]) -> usize {
+    let comparisons = predicates.iter().flat_map(Predicate::comparisons);
+    comparisons.map(|c| 8 + c.value.byte_len()).sum()
 }
 
 fn catalog_bytes(op: &state::command::CatalogOp) -> usize {

@@ -15,7 +15,7 @@ use planner::plans::{
 use planner::statement::CHECKED_ROWS;
 use planner::statement::{PAIRS, RandomDefault, RowRules, RowSteps, SequenceCalls, WRITTEN_ROWS};
 use repr::SqlError;
-use repr::{GlobalId, PgTimestamp, RelationDesc, ShardId};
+use repr::{GlobalId, PgTimestamp, RelationDesc};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -117,7 +117,8 @@ pub struct CompiledSelect {
     pub limit: Option<ScalarExpr>,
     pub offset: Option<ScalarExpr>,
     pub as_of: Option<AsOfPlan>,
-    /// With AS OF: the time decides which indexes can be read.
+    /// With AS OF: the time decides which indexes can be read. With a locking clause: the query may
+    /// be planned again for the rows that it has returned.
     pub unoptimized: Option<Box<SelectPlan>>,
     pub effects: Vec<Effect>,
     pub desc: Arc<RelationDesc>,
@@ -402,16 +403,21 @@ impl Compiled {
         }
     }
 
-    /// The shards of the tables that the statement reads.
-    pub fn shards(&self) -> Option<&BTreeSet<ShardId>> {
-        self.exec().map(|e| &e.shards)
-    }
-
-    /// Whether the plan sees a transaction's own writes. Arrangements and dataflows lack them.
-    pub fn overlays_writes(&self) -> bool {
-        self.exec().is_none_or(|exec| {
-            !matches!(exec.path, SelectPath::Dataflow { .. }) && exec.arrangements().is_empty()
-        })
+    /// Whether `test` holds for one of the queries that the statement runs.
+    pub fn any_query(&self, test: &mut dyn FnMut(&SelectExec) -> bool) -> bool {
+        match self {
+            Compiled::Select(select) => test(&select.exec),
+            Compiled::Dml(dml) => {
+                let checks = dml.checks.iter().map(|check| &check.violations);
+                [&dml.exec]
+                    .into_iter()
+                    .chain(dml.update_query())
+                    .chain(checks)
+                    .any(test)
+            }
+            Compiled::With(with) => with.parts().any(|part| part.any_query(test)),
+            Compiled::Plan(_) => false,
+        }
     }
 
     /// Whether this is a write that depends only on rows of one table, which is read on this node.

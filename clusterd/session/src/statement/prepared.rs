@@ -1,16 +1,18 @@
 //! Planned statements, and the prepared statements of a session, which have names.
 
+use crate::context::NameLookup;
 use crate::secrecy;
 use crate::statement::compiled::Compiled;
 use crate::transaction::Transaction;
 use catalog::Catalog;
+use parking_lot::Mutex;
 use plan::memory::{Charge, MemoryAccount, Reservation};
 use planner::Variable;
 use planner::statement::rights::AppliedPolicies;
 use planner::statement::rights::Needs;
 use repr::error::Result;
-use repr::{Datum, PgTimestamp, RelationDesc, RowArena, SqlError, SqlState, SqlType};
-use std::collections::BTreeMap;
+use repr::{Datum, PgTimestamp, RelationDesc, RowArena, ShardId, SqlError, SqlState, SqlType};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock, Weak};
 use syntax::ast::Statement;
@@ -63,6 +65,8 @@ pub struct Prepared {
     /// Planning or running it looks up names or OIDs in the catalog, so the result is valid for one
     /// catalog version only.
     pub reads_catalog: bool,
+    /// The names that functions have looked up during planning; `None` if they have read more.
+    pub lookups: Option<Vec<NameLookup>>,
     /// A notice about the text, which each execution sends.
     pub advice: Option<&'static str>,
     /// The client may have been sent the result columns of this prepared statement: they must not
@@ -81,6 +85,31 @@ pub struct Prepared {
     pub complete_from: AtomicU64,
     /// A large plan's reservation of its session's memory.
     pub memory: Option<Reservation>,
+    pub after_writes: PlansAfterWrites,
+}
+
+/// Further plans of a statement, for transactions that have written to some of its tables.
+#[derive(Debug, Default)]
+pub struct PlansAfterWrites(Mutex<Vec<(BTreeSet<ShardId>, Arc<Prepared>)>>);
+
+impl PlansAfterWrites {
+    const COUNT_MAX: usize = 4;
+
+    pub fn get(&self, written: &BTreeSet<ShardId>) -> Option<Arc<Prepared>> {
+        let plans = self.0.lock();
+        let (_, plan) = plans.iter().find(|(of, _)| of == written)?;
+        Some(Arc::clone(plan))
+    }
+
+    /// Keeps a small plan that is valid for more than one execution.
+    pub fn offer(&self, written: BTreeSet<ShardId>, plan: &Arc<Prepared>) {
+        if plan.memory.is_none() && plan.catalog_version != u64::MAX {
+            let mut plans = self.0.lock();
+            plans.retain(|(of, _)| *of != written);
+            plans.insert(0, (written, Arc::clone(plan)));
+            plans.truncate(Self::COUNT_MAX);
+        }
+    }
 }
 
 /// A transaction block, for as long as the catalog that it sees stays the same.
@@ -169,6 +198,8 @@ impl Prepared {
             indexes_version: 0,
             complete_from: AtomicU64::new(0),
             memory: None,
+            lookups: None,
+            after_writes: PlansAfterWrites::default(),
         }
     }
 

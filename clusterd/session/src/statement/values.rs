@@ -3,7 +3,7 @@
 
 use super::setting_params::{fold_settings, reads_settings};
 use crate::Attempt;
-use crate::context::TrackedCatalogFunctions;
+use crate::context::CatalogReads;
 use crate::numbers::{CURRENT, SessionNumbers};
 use crate::registry::CancelHandle;
 use catalog::Catalog;
@@ -60,7 +60,7 @@ pub struct StatementValues<'a> {
     /// A random number, for `random()`.
     pub drawn: [u64; 2],
     /// Records whether values came from the catalog.
-    pub(crate) watched: &'a TrackedCatalogFunctions,
+    pub watched: &'a CatalogReads,
     /// For `currval` and `lastval`.
     pub numbers: &'a SessionNumbers,
     /// Cancels the planning when nobody waits for it any more.
@@ -152,14 +152,14 @@ impl StatementValues<'_> {
             Unmaterializable::CurrentUser => name(self.view.current_user),
             Unmaterializable::SessionUser => name(self.view.session_user),
             Unmaterializable::CurrentSchema => {
-                self.watched.note();
+                self.watched.add_other();
                 match self.view.current_schema() {
                     Some(schema) => name(schema),
                     None => ScalarExpr::null(SqlType::Name),
                 }
             }
             Unmaterializable::CurrentSchemas { include_implicit } => {
-                self.watched.note();
+                self.watched.add_other();
                 let names = self.view.current_schemas(*include_implicit);
                 let mut packer = repr::RowPacker::new();
                 let datums: Vec<Datum<'_>> = names.iter().map(|n| Datum::String(n)).collect();

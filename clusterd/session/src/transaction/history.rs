@@ -3,6 +3,7 @@
 
 use crate::Attempt;
 use crate::adapter::read_point::ReadPoint;
+use crate::context::NameLookup;
 use crate::settings::SavedSettings;
 use crate::statement::access::AccessMode;
 use crate::statement::compiled::{Compiled, CompiledSelect};
@@ -74,6 +75,8 @@ pub struct PlannedStep {
 pub enum Answer {
     /// The objects that the statement uses. Its reads from them are checked by S.
     OfRows,
+    /// The same, and the names that its functions have looked up.
+    OfNames(Vec<NameLookup>),
     /// For a statement that changes the catalog: its tag and notices. `ops` are the changes.
     Changed {
         tag: String,
@@ -106,6 +109,13 @@ impl Steps {
     /// Whether every statement of the block can be checked by planning it again.
     pub fn is_complete(&self) -> bool {
         self.complete
+    }
+
+    pub fn planned(&self) -> impl Iterator<Item = &PlannedStep> {
+        self.steps.iter().filter_map(|step| match step {
+            Step::Planned(step) => Some(step),
+            Step::Refused { .. } | Step::Undo { .. } => None,
+        })
     }
 
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Step> {
@@ -177,10 +187,13 @@ impl Steps {
 impl PlannedStep {
     /// Whether `next` is the same query again, so that it needs no step of its own.
     fn covers(&self, next: &PlannedStep) -> bool {
-        matches!(
-            (&self.answer, &next.answer),
-            (Answer::OfRows, Answer::OfRows)
-        ) && Arc::ptr_eq(&self.prepared, &next.prepared)
+        let is_same_answer = match (&self.answer, &next.answer) {
+            (Answer::OfRows, Answer::OfRows) => true,
+            (Answer::OfNames(own), Answer::OfNames(next)) => own == next,
+            (_, _) => false,
+        };
+        is_same_answer
+            && Arc::ptr_eq(&self.prepared, &next.prepared)
             && Arc::ptr_eq(&self.catalog, &next.catalog)
     }
 }

@@ -6,22 +6,23 @@
 //! scope that is never closed, because its statement has failed or was cancelled, counts in full.
 //! [`UncheckedRead`] lists the only reasons for which an answered statement omits reads.
 
+mod queue;
+mod ranges;
+
 use crate::adapter::fair::ContentionKey;
 use crate::adapter::read_point::ReadPoint;
 use crate::statement::params::Params;
-use catalog::predicate::Predicate;
-use optimizer::optimize::SelectExec;
+use catalog::predicate::{Predicate, RowSelection};
+use optimizer::optimize::{SelectExec, UsedColumns};
 use plan::Finishing;
+use ranges::Ranges;
 use repr::{GlobalId, Row, ShardId, Timestamp};
-use state::State;
 use state::command::Check;
+use state::{Outcome, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// If the predicates on a table have more comparisons, the whole table counts as read.
-const COMPARISONS_MAX: usize = 2_000;
-/// A comparison with a larger value is left out: it would be written to the log.
-const VALUE_BYTES_MAX: usize = 256;
+pub use queue::TakenRows;
 
 /// Something that a statement has learned.
 pub enum Read {
@@ -31,16 +32,24 @@ pub enum Read {
         space: u32,
         key: Row,
     },
+    /// As [`Read::Key`], but only some columns of the row.
+    KeyColumns {
+        shard: ShardId,
+        space: u32,
+        key: Row,
+        columns: UsedColumns,
+    },
     /// The existence of a row with this key, whatever its other columns are.
     Existence {
         shard: ShardId,
         space: u32,
         key: Row,
     },
-    /// The rows that satisfy a predicate, including those that do not exist.
+    /// Some columns of the rows that satisfy a predicate, including those that do not exist.
     Rows {
         shard: ShardId,
         predicate: Predicate,
+        columns: UsedColumns,
     },
     Table(ShardId),
     /// The definition of an object that was written to or read through.
@@ -83,18 +92,12 @@ pub struct ReadScope(usize);
 #[derive(Clone, Debug, Default)]
 pub struct Reads {
     tables: BTreeSet<ShardId>,
-    keys: BTreeSet<(ShardId, u32, Row)>,
+    keys: BTreeMap<(ShardId, u32, Row), UsedColumns>,
     existing_keys: BTreeSet<(ShardId, u32, Row)>,
-    ranges: BTreeMap<ShardId, Predicates>,
+    ranges: BTreeMap<ShardId, Ranges>,
     definitions: BTreeMap<GlobalId, u64>,
     catalog: bool,
-    repeatable: Vec<RepeatableRead>,
-}
-
-#[derive(Clone, Debug, Default)]
-struct Predicates {
-    all: BTreeSet<Predicate>,
-    comparisons: usize,
+    locking: Vec<LockingRead>,
 }
 
 /// A locking query with its answer. Its predicates may cover more rows than it has, so if their
@@ -109,12 +112,18 @@ pub struct RepeatableQuery {
     pub answer: Vec<Row>,
 }
 
+/// The reads of one locking query, which are kept apart because they may still be replaced or
+/// dropped.
 #[derive(Clone, Debug)]
-struct RepeatableRead {
-    query: Arc<RepeatableQuery>,
+struct LockingRead {
+    /// `None` if the query cannot be repeated.
+    query: Option<Arc<RepeatableQuery>>,
     reads: Reads,
     /// The last time at which the query gave its answer.
     answered_at: Timestamp,
+    /// Not empty while the query may turn out to be a queue read. Its reads then stop no move of
+    /// the transaction.
+    taken: Vec<TakenRows>,
 }
 
 impl ReadSet {
@@ -168,21 +177,73 @@ impl ReadSet {
         self.add_without_rows(reads, why);
     }
 
-    /// Adds the reads of a query that can be repeated.
-    pub fn add_repeatable(
+    /// Adds the reads of a locking query that can be repeated, or that may be a queue read of the
+    /// `taken` rows. The reads of these rows themselves are not part of `reads`.
+    pub fn add_locking(
         &mut self,
-        query: RepeatableQuery,
+        query: Option<RepeatableQuery>,
+        taken: Vec<TakenRows>,
         mut reads: Reads,
         answered_at: Timestamp,
     ) {
         let innermost = self.innermost();
         innermost.definitions.append(&mut reads.definitions);
         innermost.catalog |= reads.catalog;
-        innermost.repeatable.push(RepeatableRead {
-            query: Arc::new(query),
+        innermost.locking.push(LockingRead {
+            query: query.map(Arc::new),
             reads,
             answered_at,
+            taken,
         });
+    }
+
+    fn locking(&self) -> impl Iterator<Item = &LockingRead> {
+        self.all().flat_map(|reads| &reads.locking)
+    }
+
+    pub fn locking_count(&self) -> usize {
+        self.all().map(|reads| reads.locking.len()).sum()
+    }
+
+    fn taken_rows(&self) -> impl Iterator<Item = &TakenRows> {
+        self.locking().flat_map(|read| &read.taken)
+    }
+
+    /// Drops the reads of the queries whose tables were all used as queues. The others count in full.
+    fn settle_queue_reads(&mut self, is_queue: impl Fn(&TakenRows) -> bool) {
+        for reads in self.all_mut() {
+            reads.locking.retain_mut(|read| {
+                let taken = std::mem::take(&mut read.taken);
+                taken.is_empty() || !taken.iter().all(&is_queue)
+            });
+            // Each check passes over the changed rows, so their number has to stay small.
+            let unrepeatable = reads.locking.extract_if(.., |read| read.query.is_none());
+            let merged = unrepeatable.reduce(|mut all, read| {
+                all.reads.extend(read.reads);
+                all.answered_at = all.answered_at.min(read.answered_at);
+                all
+            });
+            reads.locking.extend(merged);
+        }
+    }
+
+    /// Whether a query that has not filled its LIMIT would have other rows in a later state. That is
+    /// harmless only if the query turns out to be a queue read.
+    pub fn has_outdated_batch(&self, point: &ReadPoint, later: &State) -> bool {
+        self.locking().any(|read| {
+            read.taken.iter().any(|taken| !taken.fills_limit) && read.is_outdated(point, later)
+        })
+    }
+
+    /// A table in which a locking query would have other rows at the transaction's own read point,
+    /// because the transaction has moved while the query might have been a queue read.
+    pub fn passed_change(&self, point: &ReadPoint) -> Option<ShardId> {
+        let moved = self.locking().filter(|read| read.answered_at < point.ts);
+        let mut checks = moved.flat_map(|read| read.checks(point));
+        checks.find_map(|check| match point.state.check(&check) {
+            Err(Outcome::Conflict { shard }) => shard,
+            Ok(()) | Err(_) => None,
+        })
     }
 
     /// Forgets that other tables were read in full. Only `read committed` may do that.
@@ -191,29 +252,32 @@ impl ReadSet {
             .for_each(|reads| reads.tables.retain(|table| kept.contains(table)));
     }
 
-    pub fn repeatable_count(&self) -> usize {
-        self.all().map(|reads| reads.repeatable.len()).sum()
+    fn repeatable(&self) -> impl Iterator<Item = (&LockingRead, &Arc<RepeatableQuery>)> {
+        let binding = self.locking().filter(|read| read.taken.is_empty());
+        binding.filter_map(|read| Some((read, read.query.as_ref()?)))
+    }
+
+    pub fn has_repeatable(&self) -> bool {
+        self.repeatable().next().is_some()
     }
 
     /// The tables that the repeatable queries read.
     pub fn repeatable_tables(&self) -> BTreeSet<ShardId> {
-        let all = self.all().flat_map(|reads| &reads.repeatable);
-        all.flat_map(|read| read.query.exec.shards.iter().copied())
-            .collect()
+        let shards = self.repeatable().flat_map(|(_, query)| &query.exec.shards);
+        shards.copied().collect()
     }
 
     /// The repeatable queries whose checks fail in a later state.
     pub fn outdated_queries(&self, point: &ReadPoint, later: &State) -> Vec<Arc<RepeatableQuery>> {
-        let all = self.all().flat_map(|reads| &reads.repeatable);
-        let outdated =
-            all.filter(|read| read.checks(point).any(|check| later.check(&check).is_err()));
-        outdated.map(|read| Arc::clone(&read.query)).collect()
+        let outdated = (self.repeatable()).filter(|(read, _)| read.is_outdated(point, later));
+        outdated.map(|(_, query)| Arc::clone(query)).collect()
     }
 
     /// A query has given its answer again at a later time, with these reads.
     pub fn confirm(&mut self, query: &Arc<RepeatableQuery>, reads: Reads, answered_at: Timestamp) {
-        let mut all = self.all_mut().flat_map(|reads| &mut reads.repeatable);
-        if let Some(read) = all.find(|read| Arc::ptr_eq(&read.query, query)) {
+        let is_same = |own: &Arc<RepeatableQuery>| Arc::ptr_eq(own, query);
+        let mut all = self.all_mut().flat_map(|reads| &mut reads.locking);
+        if let Some(read) = all.find(|read| read.query.as_ref().is_some_and(is_same)) {
             (read.reads, read.answered_at) = (reads, answered_at);
         }
     }
@@ -225,16 +289,6 @@ impl ReadSet {
     /// Whether the whole table counts as read.
     pub fn has_table(&self, shard: ShardId) -> bool {
         self.all().any(|reads| reads.tables.contains(&shard))
-    }
-
-    /// Replaces the read of a whole table, which the running query has just recorded, by the ranges
-    /// that the query has visited.
-    pub fn narrow(&mut self, shard: ShardId, visited: Vec<Predicate>) {
-        let reads = self.innermost();
-        reads.tables.remove(&shard);
-        visited
-            .into_iter()
-            .for_each(|predicate| reads.add_rows(shard, predicate));
     }
 
     /// The objects whose definitions must stay, with their versions.
@@ -256,19 +310,15 @@ impl ReadSet {
             reads.tables = reads.tables.iter().copied().map(&now).collect();
             let keys = std::mem::take(&mut reads.keys).into_iter();
             reads.keys = keys
-                .map(|(shard, space, key)| (now(shard), space, key))
+                .map(|((shard, space, key), columns)| ((now(shard), space, key), columns))
                 .collect();
         }
     }
 
     /// The tables that were read otherwise than by keys.
     pub fn scanned(&self) -> impl Iterator<Item = &ShardId> {
-        let repeated = self
-            .all()
-            .flat_map(|reads| &reads.repeatable)
-            .map(|read| &read.reads);
         self.all()
-            .chain(repeated)
+            .chain(self.locking().map(|read| &read.reads))
             .flat_map(|reads| reads.tables.iter().chain(reads.ranges.keys()))
     }
 
@@ -277,7 +327,13 @@ impl ReadSet {
         self.all().flat_map(move |reads| reads.checks(point))
     }
 
-    /// The same for the reads of one open scope.
+    /// The further conditions of the queries that may still turn out to be queue reads.
+    pub(super) fn unsettled_checks(&self, point: &ReadPoint) -> impl Iterator<Item = Check> {
+        let unsettled = self.locking().filter(|read| !read.taken.is_empty());
+        unsettled.flat_map(move |read| read.checks(point))
+    }
+
+    /// As [`ReadSet::checks`], for the reads of one open scope.
     pub(super) fn scope_checks(
         &self,
         scope: &ReadScope,
@@ -294,7 +350,7 @@ impl ReadSet {
     pub fn contended(&self, shard: ShardId) -> ContentionKey {
         let mut keys = self
             .all()
-            .flat_map(|reads| &reads.keys)
+            .flat_map(|reads| reads.keys.keys())
             .filter(|(of, ..)| *of == shard);
         match (keys.next(), keys.next()) {
             (Some((_, space, key)), None) if self.scanned().all(|of| *of != shard) => {
@@ -308,7 +364,7 @@ impl ReadSet {
     pub fn all_contended(&self) -> BTreeSet<ContentionKey> {
         let keys = self
             .all()
-            .flat_map(|reads| &reads.keys)
+            .flat_map(|reads| reads.keys.keys())
             .map(|(shard, ..)| shard);
         let catalog = self.has_catalog().then_some(ContentionKey::CATALOG);
         let tables = self.scanned().chain(keys);
@@ -322,32 +378,69 @@ impl ReadSet {
 impl Reads {
     pub fn record(&mut self, read: Read) {
         match read {
-            Read::Key { shard, space, key } => _ = self.keys.insert((shard, space, key)),
+            Read::Key { shard, space, key } => self.add_key((shard, space, key), UsedColumns::All),
+            Read::KeyColumns {
+                shard,
+                space,
+                key,
+                columns,
+            } => self.add_key((shard, space, key), columns),
             Read::Existence { shard, space, key } => {
                 _ = self.existing_keys.insert((shard, space, key))
             }
-            Read::Rows { shard, predicate } => self.add_rows(shard, predicate),
+            Read::Rows {
+                shard,
+                predicate,
+                columns,
+            } => self.add_rows(shard, predicate, columns),
             Read::Table(shard) => _ = self.tables.insert(shard),
             Read::Definition { id, version } => _ = self.definitions.insert(id, version),
             Read::Catalog => self.catalog = true,
         }
     }
 
-    fn add_rows(&mut self, shard: ShardId, mut predicate: Predicate) {
-        predicate
-            .clauses
-            .retain(|clause| clause.iter().all(|c| c.value.byte_len() <= VALUE_BYTES_MAX));
-        if predicate.clauses.is_empty() || self.tables.contains(&shard) {
-            self.tables.insert(shard);
+    fn add_key(&mut self, key: (ShardId, u32, Row), columns: UsedColumns) {
+        let known = self.keys.entry(key);
+        known
+            .and_modify(|known| known.merge(&columns))
+            .or_insert(columns);
+    }
+
+    fn add_rows(&mut self, shard: ShardId, predicate: Predicate, columns: UsedColumns) {
+        if self.tables.contains(&shard) {
             return;
         }
-        let known = self.ranges.entry(shard).or_default();
-        let comparisons = predicate.comparisons().count();
-        if known.all.insert(predicate) {
-            known.comparisons += comparisons;
-        }
-        if known.comparisons > COMPARISONS_MAX {
+        let ranges = self.ranges.entry(shard).or_default();
+        ranges.add(predicate, columns);
+        if ranges.is_whole_table() {
+            self.ranges.remove(&shard);
             self.tables.insert(shard);
+        }
+    }
+
+    fn add_ranges(&mut self, shard: ShardId, ranges: Ranges) {
+        for (predicate, columns) in ranges.into_reads() {
+            self.add_rows(shard, predicate, columns);
+        }
+    }
+
+    /// For the reads of one query, which has seen no other rows of the table than those that satisfy
+    /// one of `visited`.
+    pub fn restrict(&mut self, shard: ShardId, visited: &[Predicate]) {
+        let mut ranges = self.ranges.remove(&shard).unwrap_or_default();
+        if self.tables.remove(&shard) {
+            ranges = Ranges::default();
+            ranges.add(Predicate::default(), UsedColumns::All);
+        }
+        self.add_ranges(shard, ranges.within(visited));
+    }
+
+    /// Makes the reads of a table cover all columns of their rows.
+    pub fn use_all_columns(&mut self, shard: ShardId) {
+        let keys = self.keys.iter_mut().filter(|((of, ..), _)| *of == shard);
+        keys.for_each(|(_, columns)| *columns = UsedColumns::All);
+        for (predicate, _) in self.ranges.remove(&shard).unwrap_or_default().into_reads() {
+            self.add_rows(shard, predicate, UsedColumns::All);
         }
     }
 
@@ -359,16 +452,17 @@ impl Reads {
             ranges,
             definitions,
             catalog,
-            repeatable,
+            locking,
         } = other;
         self.tables.extend(tables);
-        self.keys.extend(keys);
+        keys.into_iter()
+            .for_each(|(key, columns)| self.add_key(key, columns));
         self.existing_keys.extend(existing_keys);
         self.definitions.extend(definitions);
         self.catalog |= catalog;
-        self.repeatable.extend(repeatable);
-        for (shard, predicates) in ranges {
-            (predicates.all.into_iter()).for_each(|predicate| self.add_rows(shard, predicate));
+        self.locking.extend(locking);
+        for (shard, ranges) in ranges {
+            self.add_ranges(shard, ranges);
         }
     }
 
@@ -376,32 +470,44 @@ impl Reads {
     pub fn omit_table(&mut self, shard: ShardId, _why: UncheckedRead) {
         self.tables.remove(&shard);
         self.ranges.remove(&shard);
-        self.keys.retain(|(of, ..)| *of != shard);
+        self.keys.retain(|(of, ..), _| *of != shard);
+    }
+
+    /// Moves the reads of the rows of some tables into a set of their own.
+    pub fn split_off(&mut self, shards: &[ShardId]) -> Reads {
+        let is_moved = |shard: &ShardId| shards.contains(shard);
+        Reads {
+            tables: self.tables.extract_if(.., is_moved).collect(),
+            keys: self
+                .keys
+                .extract_if(.., |key, _| is_moved(&key.0))
+                .collect(),
+            ranges: self.ranges.extract_if(.., |of, _| is_moved(of)).collect(),
+            ..Reads::default()
+        }
     }
 
     /// Whether only lookups in this key space were recorded.
     pub fn are_lookups_in(&self, shard: ShardId, space: u32) -> bool {
         self.tables.is_empty()
             && self.ranges.is_empty()
-            && self.keys.iter().all(|key| (key.0, key.1) == (shard, space))
+            && self.keys.keys().all(|key| (key.0, key.1) == (shard, space))
     }
 
     /// For a query that has used nothing but keys: those that `exists` accepts only have to go on
     /// existing.
     pub fn reduce_to_existence(&mut self, exists: impl Fn(u32, &Row) -> bool) {
-        self.existing_keys.extend(
-            self.keys
-                .extract_if(.., |(_, space, key)| exists(*space, key)),
-        );
+        let existing = self
+            .keys
+            .extract_if(.., |(_, space, key), _| exists(*space, key));
+        self.existing_keys.extend(existing.map(|(key, _)| key));
     }
 
     /// The conditions under which the rows are still as they were at `point`.
     pub fn checks(&self, point: &ReadPoint) -> impl Iterator<Item = Check> {
-        let repeatable = self
-            .repeatable
-            .iter()
-            .flat_map(move |read| read.checks(point));
-        self.own_checks(point, point.ts).chain(repeatable)
+        let binding = self.locking.iter().filter(|read| read.taken.is_empty());
+        let locking = binding.flat_map(move |read| read.checks(point));
+        self.own_checks(point, point.ts).chain(locking)
     }
 
     fn own_checks(&self, point: &ReadPoint, since: Timestamp) -> impl Iterator<Item = Check> {
@@ -410,12 +516,20 @@ impl Reads {
         let in_part = move |shard: &ShardId| existed(shard) && !self.tables.contains(shard);
         let tables = self.tables.iter().copied().filter(existed);
         let tables = tables.map(move |shard| Check::ShardUnchanged { shard, since });
-        let keys = self.keys.iter().filter(move |key| in_part(&key.0)).cloned();
-        let keys = keys.map(move |(shard, space, key)| Check::KeyUnchanged {
-            shard,
-            space,
-            key,
-            since,
+        let keys = self.keys.iter().filter(move |(key, _)| in_part(&key.0));
+        let keys = keys.map(move |(key, columns)| match (key.clone(), columns) {
+            ((shard, space, key), UsedColumns::All) => Check::KeyUnchanged {
+                shard,
+                space,
+                key,
+                since,
+            },
+            ((shard, space, key), UsedColumns::Only(columns)) => Check::ColumnsUnchanged {
+                shard,
+                rows: RowSelection::Key { space, key },
+                columns: columns.to_vec(),
+                since,
+            },
         });
         let existing = self
             .existing_keys
@@ -424,17 +538,17 @@ impl Reads {
             .cloned();
         let existing = existing.map(|(shard, space, key)| Check::KeyExists { shard, space, key });
         let ranges = self.ranges.iter().filter(move |(shard, _)| in_part(shard));
-        let ranges = ranges.map(move |(shard, predicates)| Check::RowsUnchanged {
-            shard: *shard,
-            predicates: predicates.all.iter().cloned().collect(),
-            since,
-        });
+        let ranges = ranges.flat_map(move |(shard, ranges)| ranges.checks(*shard, since));
         tables.chain(keys).chain(existing).chain(ranges)
     }
 }
 
-impl RepeatableRead {
+impl LockingRead {
     fn checks(&self, point: &ReadPoint) -> impl Iterator<Item = Check> {
-        self.reads.own_checks(point, self.answered_at.max(point.ts))
+        self.reads.own_checks(point, self.answered_at)
+    }
+
+    fn is_outdated(&self, point: &ReadPoint, later: &State) -> bool {
+        self.checks(point).any(|check| later.check(&check).is_err())
     }
 }

@@ -4,7 +4,7 @@ use super::Theme;
 use crate::interleave::draw::Draw;
 use crate::interleave::locks::{RowMode, Rows};
 use crate::interleave::query::{Query, WaitPolicy};
-use crate::interleave::step::{Step, When};
+use crate::interleave::step::{QueueRead, Step, When};
 
 pub static JOBS: Theme = Theme {
     name: "jobs",
@@ -61,7 +61,7 @@ fn write(draw: &mut Draw) -> Step {
             draw.pick(&["update job set runs = runs + 1", "delete from job"])
         ))
         .writing("job", Rows::Any)
-        .queue_read(When::Always)
+        .with_queue_read(QueueRead::SkipLocked)
         .conflict_free(When::Always),
     }
 }

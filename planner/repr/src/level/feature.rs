@@ -197,6 +197,8 @@ features! {
         SinkOptions,
         /// A snapshot has all properties of an item in one frame.
         ItemProperties,
+        /// A commit checks only the columns that its queries have used.
+        ColumnReadChecks,
         /// A large write is compared row by row with the locks in the log.
         LargeWritesBesideLocks,
         /// A request to the lock manager can say when its locks expire.

@@ -107,6 +107,7 @@ impl<'a> Used<'a> {
             | Check::RightsUnchanged { .. }
             | Check::SequenceUnchanged { .. }
             | Check::RowsUnchanged { .. }
+            | Check::ColumnsUnchanged { .. }
             | Check::KeyExists { .. }
             | Check::Locks(_)
             | Check::KeyKept { .. }

@@ -202,11 +202,21 @@ impl State {
                     read.table()
                         .any_change(std::mem::replace(since, self.last_ts), |row| {
                             seen += 1;
-                            Ok(seen > CHANGED_ROWS_MAX
-                                || predicates
-                                    .iter()
-                                    .any(|p| p.matches(|column| read.layout().column(row, column))))
+                            Ok(seen > CHANGED_ROWS_MAX || read.matches(predicates, row))
                         })?;
+                (*shard, !changed)
+            }
+            Check::ColumnsUnchanged {
+                shard,
+                rows,
+                columns,
+                since,
+            } => {
+                let Some(read) = self.behind_horizon(*shard, *since) else {
+                    return Ok(());
+                };
+                let (table, since) = (read.table(), std::mem::replace(since, self.last_ts));
+                let changed = table.columns_changed(rows, columns, since, CHANGED_ROWS_MAX)?;
                 (*shard, !changed)
             }
             Check::KeyExists { shard, space, key }

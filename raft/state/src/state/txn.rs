@@ -220,6 +220,7 @@ impl State {
         match check {
             Check::KeyUnchanged { shard, since, .. }
             | Check::RowsUnchanged { shard, since, .. }
+            | Check::ColumnsUnchanged { shard, since, .. }
                 if self.behind_horizon(*shard, *since).is_some() =>
             {
                 Err(self.stale())
@@ -284,6 +285,16 @@ impl State {
             } => self.check_shard(*shard, |read| {
                 read.last_write() <= *since
                     || self.has_history(*shard, *since) && !read.rows_changed(predicates, *since)
+            }),
+            Check::ColumnsUnchanged {
+                shard,
+                rows,
+                columns,
+                since,
+            } => self.check_shard(*shard, |read| {
+                read.last_write() <= *since
+                    || self.has_history(*shard, *since)
+                        && !read.columns_changed(rows, columns, *since)
             }),
             Check::KeyExists { shard, space, key }
             | Check::KeyKept {

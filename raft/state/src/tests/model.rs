@@ -210,6 +210,7 @@ impl Model {
             | Check::KeyReferenced { .. }
             | Check::KeyRemoved { .. }
             | Check::RowsUnchanged { .. }
+            | Check::ColumnsUnchanged { .. }
             | Check::KeyExists { .. }
             | Check::Locks(_)
             | Check::KeyKept { .. }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use catalog::predicate::Predicate;
 use fault_injection::Bug;
-use repr::{RowRef, Timestamp};
+use repr::{Diff, RowRef, Timestamp};
 
 use super::{Batch, Cursor, Entry, Shard, consolidate};
 
@@ -12,19 +12,14 @@ impl Shard {
     /// Whether a row that satisfies one of the predicates was inserted or deleted after `since`.
     /// Changes that cancel out at one timestamp do not count: another node has merged them away.
     pub fn rows_changed(&self, predicates: &[Predicate], since: Timestamp) -> bool {
-        let comparisons = || predicates.iter().flat_map(Predicate::comparisons);
-        if comparisons().any(|comparison| comparison.column >= self.arity) {
+        let Some(rows_max) = self.tested_rows_max(predicates) else {
             return true;
-        }
-        let rows_max = self.thresholds.comparisons_max / comparisons().count().max(1);
-        let matches = |row: RowRef<'_>| {
-            let column = |column| self.layout.column(row, column);
-            predicates.iter().any(|p| p.matches(column))
         };
+        let matches = |row: RowRef<'_>| self.matches(predicates, row);
         let mut found = vec![];
         for (seen, entry) in self.entries_after(since).enumerate() {
             if seen == rows_max {
-                return self.any_changed_row(since, rows_max, matches);
+                return self.any_changed_row(since, rows_max, |row, _| matches(row));
             }
             if matches(entry.row) && !(entry.diff > 0 && Bug::RangeMissesPhantom.is_active()) {
                 found.push(entry);
@@ -34,20 +29,36 @@ impl Shard {
         !found.is_empty()
     }
 
-    /// Like [`Shard::rows_changed`], and also true if more than `rows_max` rows have changed. This
-    /// method is slower, but counts the rows independently of this node's batches.
-    fn any_changed_row(
+    /// The number of changed rows that a check with these predicates may test. `None` if they name
+    /// a column that the table lacks.
+    pub(super) fn tested_rows_max(&self, predicates: &[Predicate]) -> Option<usize> {
+        let comparisons = || predicates.iter().flat_map(Predicate::comparisons);
+        let are_valid = comparisons().all(|comparison| comparison.column < self.arity);
+        are_valid.then(|| self.thresholds.comparisons_max / comparisons().count().max(1))
+    }
+
+    /// Whether a stored row satisfies one of the predicates.
+    pub fn matches(&self, predicates: &[Predicate], row: RowRef<'_>) -> bool {
+        let column = |column| self.layout.column(row, column);
+        predicates.iter().any(|p| p.matches(column))
+    }
+
+    /// Whether `test` holds for a changed row with the sum of its changes, or more than `rows_max`
+    /// rows have changed. This is slower than [`Shard::entries_after`], but counts the rows
+    /// independently of this node's batches.
+    pub(super) fn any_changed_row(
         &self,
         since: Timestamp,
         rows_max: usize,
-        matches: impl Fn(RowRef<'_>) -> bool,
+        mut test: impl FnMut(RowRef<'_>, Diff) -> bool,
     ) -> bool {
         let mut cursor = Cursor::new(self.batches_after(since).cloned());
         let (mut updates, mut changed) = (vec![], 0);
         while let Some(row) = cursor.next_updates(since, &mut updates) {
-            if updates.iter().any(|(time, _)| *time > since) {
+            let late = updates.iter().filter(|(time, _)| *time > since);
+            if let Some(diff) = late.map(|(_, diff)| *diff).reduce(Diff::wrapping_add) {
                 changed += 1;
-                if changed > rows_max || matches(row) {
+                if changed > rows_max || test(row, diff) {
                     return true;
                 }
             }

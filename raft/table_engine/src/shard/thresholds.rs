@@ -2,7 +2,7 @@
 
 use super::BATCH_BYTES_MAX;
 
-/// All nodes must use the same thresholds, because `comparisons_max` decides outcomes.
+/// All nodes must use the same thresholds, because those of checks decide outcomes.
 #[derive(Debug)]
 pub struct Thresholds {
     /// Batches with at least this many updates are settled, so that a merge within apply takes only
@@ -16,6 +16,8 @@ pub struct Thresholds {
     /// If the changed rows times the comparisons of a check exceed this limit, the rows count as
     /// changed: nothing else is applied while a check runs.
     pub(crate) comparisons_max: usize,
+    /// If more rows that a check covers have changed, their columns count as changed, too.
+    pub(crate) compared_rows_max: usize,
     /// Minimum number of rows in a piece of a scan, because each piece starts with a search in each
     /// run.
     pub(crate) piece_rows: usize,
@@ -27,6 +29,7 @@ impl Thresholds {
         merge_bytes_max: BATCH_BYTES_MAX,
         wide_tier_batches: 16,
         comparisons_max: 1 << 22,
+        compared_rows_max: 20_000,
         piece_rows: 1 << 15,
     };
 
@@ -36,6 +39,7 @@ impl Thresholds {
         merge_bytes_max: 600,
         wide_tier_batches: 6,
         comparisons_max: 64,
+        compared_rows_max: 8,
         piece_rows: 4,
     };
 }

@@ -3,11 +3,12 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use catalog::predicate::RowSelection;
 use parts::{KeyRange, Merge, Result, Run, Scan};
 use repr::{Diff, RowRef, Timestamp};
 
 use super::{Table, TreeReader, as_row};
-use crate::shard::{Cursor, Shard, TreeKey};
+use crate::shard::{ColumnDifference, Cursor, Shard, TreeKey};
 
 /// Some updates of one generation. The segment keeps these updates readable.
 #[derive(Clone, Debug)]
@@ -56,15 +57,59 @@ impl Table<'_> {
         after: Timestamp,
         mut test: impl FnMut(RowRef<'_>) -> Result<bool>,
     ) -> Result<bool> {
+        self.any_update(after, |row, _| test(row))
+    }
+
+    /// As [`Table::any_change`], with the sum of the row's changes. A row may be shown repeatedly.
+    fn any_update(
+        self,
+        after: Timestamp,
+        mut test: impl FnMut(RowRef<'_>, Diff) -> Result<bool>,
+    ) -> Result<bool> {
         for segment in self.changes(after) {
             let mut cursor = segment.cursor(KeyRange::default())?;
-            while let Some((row, _)) = cursor.next_updates()? {
-                if test(row)? {
+            while let Some((row, updates)) = cursor.next_updates()? {
+                let diffs = updates.iter().map(|(_, diff)| *diff);
+                if test(row, diffs.fold(0, Diff::wrapping_add))? {
                     return Ok(true);
                 }
             }
         }
         Ok(false)
+    }
+
+    /// As [`Shard::columns_changed`], for a time after which some changes are only in parts. If more
+    /// than `rows_max` rows have changed, so have the columns.
+    pub fn columns_changed(
+        self,
+        rows: &RowSelection,
+        columns: &[usize],
+        since: Timestamp,
+        rows_max: usize,
+    ) -> Result<bool> {
+        let Some(mut difference) = ColumnDifference::new(self.0, rows, columns) else {
+            return Ok(true);
+        };
+        match rows {
+            RowSelection::Key { space, key } => {
+                for (ts, sign) in [(Timestamp::MAX, 1), (since, -1)] {
+                    self.lookup(*space as usize, key.as_ref(), ts, |row, count| {
+                        difference.add(row, sign * count)
+                    })?;
+                }
+            }
+            RowSelection::Matching(predicates) => {
+                let mut seen = 0;
+                let is_large = self.any_update(since, |row, diff| {
+                    seen += 1;
+                    Ok(seen > rows_max || difference.add_matching(predicates, row, diff))
+                })?;
+                if is_large {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(!difference.sums_to_zero())
     }
 }
 

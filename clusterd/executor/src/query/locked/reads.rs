@@ -2,14 +2,16 @@
 //!
 //! A locking clause makes a query no less safe: it records what the same query records without the
 //! clause. There is one exception, the *queue read*, which asks for some matching rows rather than
-//! for all of them: a query with SKIP LOCKED, or one with FOR [NO KEY] UPDATE that fills its LIMIT.
-//! Of its locked input it records only the rows that it returns. Otherwise the workers of a job
-//! queue would always conflict with each other.
+//! for all of them. Of its locked input it records only the rows that it returns. Otherwise the
+//! workers of a job queue would always conflict with each other and with producers.
+//!
+//! A query with SKIP LOCKED is a queue read. One with FOR [NO KEY] UPDATE and LIMIT may be one,
+//! depending on what the transaction writes: see [`Transaction::settle_queue_reads`].
 //!
 //! FOR KEY SHARE lets others change the row's other columns. So it records only that the keys
 //! exist, and if the query uses other columns, it locks as FOR SHARE.
 
-use super::{Table, locks_of};
+use super::Table;
 use catalog::Catalog;
 use catalog::lock_mode::RowLockMode;
 use fault_injection::Bug;
@@ -19,20 +21,53 @@ use planner::statement::is_session_relation;
 use repr::{Feature, GlobalId, Row, ShardId};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
+use session::context::Context;
 use session::statement::params::Params;
 use session::transaction::Transaction;
-use session::transaction::reads::{Read, Reads, RepeatableQuery, UncheckedRead};
+use session::transaction::reads::{Read, Reads, RepeatableQuery, TakenRows, UncheckedRead};
 use session::transaction::row_access::{CoveredBy, RowAccess};
-use state::lock::LockObject;
 use std::collections::BTreeSet;
 
 /// A transaction keeps at most this many queries for repeating them.
 const REPEATABLE_MAX: usize = 100;
+/// Further queries with LIMIT are no queue reads.
+const UNSETTLED_MAX: usize = 10_000;
+
+/// The relation between the rows of a locking query and all matching rows.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Selection {
+    SkipsLocked,
+    FillsLimit,
+    /// There are fewer rows than the LIMIT allows, as in the last batch of a queue.
+    PartialBatch,
+    All,
+}
+
+impl Selection {
+    /// For a query without SKIP LOCKED that has found so many rows.
+    pub fn of(context: &Context, finishing: &Finishing, rows: usize) -> Selection {
+        match finishing.limit {
+            Some(limit) if rows as u64 >= limit => Selection::FillsLimit,
+            _ if Bug::UnfilledLimitAsQueueRead.is_active() => Selection::FillsLimit,
+            Some(_)
+                if rows > 0
+                    && !finishing.order_by.is_empty()
+                    && !context.settings.asks_for_serializable() =>
+            {
+                Selection::PartialBatch
+            }
+            Some(_) | None => Selection::All,
+        }
+    }
+}
 
 /// How the reads of a locking query are recorded.
 pub(super) struct LockingQuery<'a> {
     exec: &'a SelectExec,
+    selection: Selection,
     recording: Recording,
+    /// The query also reads a queue through a view or a subquery: see [`super::pinned`].
+    needs_pinned_reads: bool,
 }
 
 #[derive(PartialEq)]
@@ -55,31 +90,37 @@ impl<'a> LockingQuery<'a> {
         tables: &mut [Table<'_>],
         reads: &Reads,
         point: &ReadPoint,
-        skips: bool,
-        fills_limit: bool,
+        selection: Selection,
     ) -> LockingQuery<'a> {
         if txn.status().is_read_committed() || tables.is_empty() {
             return LockingQuery {
                 exec,
+                selection,
                 recording: Recording::Plain,
+                needs_pinned_reads: false,
             };
         }
         let catalog = txn.snapshot().view(point).0.catalog();
         let is_lookup = matches!(&exec.path, SelectPath::Lookup { .. });
-        let takes_first_rows =
-            !is_lookup && (fills_limit || Bug::UnfilledLimitAsQueueRead.is_active());
+        let skips = selection == Selection::SkipsLocked;
+        let takes_first_rows = !is_lookup
+            && selection != Selection::All
+            && txn.reads().locking_count() < UNSETTLED_MAX;
         let is_queue = |table: &&Table<'_>| {
             (skips || takes_first_rows && table.mode >= RowLockMode::NoKeyUpdate)
                 && table.key.is_some()
-                && table.of.is_alone
-                && (Bug::ViewInputAsQueueRead.is_active()
-                    || !is_below_view(catalog, exec, table.of.table))
         };
         let queues: Vec<ShardId> = tables
             .iter()
             .filter(is_queue)
             .map(|table| table.shard)
             .collect();
+        let is_read_twice = |table: &Table<'_>| {
+            !table.of.is_alone
+                || is_below_view(catalog, exec, table.of.table)
+                    && !Bug::ViewInputAsQueueRead.is_active()
+        };
+        let needs_pinned_reads = tables.iter().filter(is_queue).any(is_read_twice);
         // Other parts of a statement may read the rows by the keys that this query returns.
         let is_whole_statement = txn.current().pending().is_none();
         let shares_keys = is_whole_statement
@@ -108,11 +149,30 @@ impl<'a> LockingQuery<'a> {
                 .iter_mut()
                 .for_each(|table| table.mode = table.mode.max(RowLockMode::Share));
         }
-        LockingQuery { exec, recording }
+        LockingQuery {
+            exec,
+            selection,
+            recording,
+            needs_pinned_reads,
+        }
     }
 
-    pub fn is_queue_read(&self) -> bool {
-        matches!(self.recording, Recording::Queue(_))
+    pub fn needs_pinned_reads(&self) -> bool {
+        self.needs_pinned_reads
+    }
+
+    /// Without them, the query is no queue read.
+    pub fn add_pinned_reads(&mut self, txn: &mut Transaction, pinned: Option<Reads>) {
+        match pinned {
+            Some(reads) => txn.reads_mut().add(reads),
+            None => self.recording = Recording::Plain,
+        }
+    }
+
+    /// Whether the rows must be the first ones when they are locked, although the commit may not check
+    /// that.
+    pub fn takes_first_rows(&self) -> bool {
+        matches!(self.recording, Recording::Queue(_)) && self.selection == Selection::FillsLimit
     }
 
     /// Adds the reads to the transaction, after `rows` have been locked.
@@ -125,18 +185,26 @@ impl<'a> LockingQuery<'a> {
         (finishing, params): (&Finishing, &Params),
         point: &ReadPoint,
     ) {
-        let txn = &mut *attempt.txn;
-        match self.recording {
+        let (txn, settings_hash) = (&mut *attempt.txn, attempt.context.hash);
+        let repeatable = || RepeatableQuery {
+            exec: self.exec.clone(),
+            finishing: finishing.clone(),
+            params: params.clone(),
+            settings_hash,
+            answer: rows.to_vec(),
+        };
+        // Other parts of the statement read these rows by their keys, and record nothing.
+        if txn.current().pending().is_some() {
+            tables
+                .iter()
+                .for_each(|table| reads.use_all_columns(table.shard));
+        }
+        match &self.recording {
             Recording::Plain => {}
             Recording::Repeatable => {
-                let query = RepeatableQuery {
-                    exec: self.exec.clone(),
-                    finishing: finishing.clone(),
-                    params: params.clone(),
-                    settings_hash: attempt.context.hash,
-                    answer: rows.to_vec(),
-                };
-                return txn.reads_mut().add_repeatable(query, reads, point.ts);
+                return txn
+                    .reads_mut()
+                    .add_locking(Some(repeatable()), vec![], reads, point.ts);
             }
             Recording::Existence => {
                 // The commit checks existence before it applies the transaction's own rows.
@@ -148,24 +216,43 @@ impl<'a> LockingQuery<'a> {
                 });
             }
             Recording::Queue(queues) => {
-                queues
-                    .iter()
-                    .for_each(|shard| reads.omit_table(*shard, UncheckedRead::QueueRead));
-                for target in rows.iter().flat_map(|row| locks_of(tables, row, point.ts)) {
-                    if let (LockObject::Row { shard, space, .. }, Some(read)) =
-                        (target.object, target.read)
-                    {
-                        reads.record(Read::Key {
-                            shard,
-                            space,
-                            key: read.key,
-                        });
+                let mut taken = taken_rows(tables, rows, self.selection == Selection::FillsLimit);
+                let of_queues = reads.split_off(queues);
+                for of in &taken {
+                    let (shard, space) = (of.shard, of.space);
+                    for key in of.keys.iter().cloned() {
+                        reads.record(Read::Key { shard, space, key });
                     }
+                }
+                if self.selection == Selection::SkipsLocked {
+                    txn.reads_mut()
+                        .add_without_rows(of_queues, UncheckedRead::QueueRead);
+                } else {
+                    taken.retain(|of| queues.contains(&of.shard));
+                    let query = can_repeat(txn, self.exec, tables, point).then(repeatable);
+                    txn.reads_mut()
+                        .add_locking(query, taken, of_queues, point.ts);
                 }
             }
         }
         txn.reads_mut().add(reads);
     }
+}
+
+/// The keys of the returned rows, for each locked table that has a key.
+fn taken_rows(tables: &[Table<'_>], rows: &[Row], fills_limit: bool) -> Vec<TakenRows> {
+    let of_table = |table: &Table<'_>| {
+        Some(TakenRows {
+            shard: table.shard,
+            space: table.key.as_ref()?.0.space,
+            keys: rows
+                .iter()
+                .filter_map(|row| table.key_of(&row.unpack()))
+                .collect(),
+            fills_limit,
+        })
+    };
+    tables.iter().filter_map(of_table).collect()
 }
 
 /// Whether the query locks FOR KEY SHARE, and uses no other columns than those of the locked key.
@@ -227,7 +314,7 @@ fn can_repeat(
             .any(|table| table.shard == *shard && is_only_use(table))
     };
     txn.status().is_block()
-        && txn.reads().repeatable_count() < REPEATABLE_MAX
+        && txn.reads().locking_count() < REPEATABLE_MAX
         && !txn.has_own(&exec.shards, point)
         && !exec
             .depends_on

@@ -6,14 +6,12 @@
 //! a table that the block creates does not show that. So everything that its rows had to satisfy is
 //! compared.
 
-use catalog::functions::UserFunction;
 use catalog::rules::{ForeignKey, Rule};
 use catalog::types::DomainType;
 use catalog::{Catalog, Column, Item, ItemKind, KeyConstraint};
 use repr::{GlobalId, SqlType};
 use session::statement::subscription::dependencies::keeps_labels;
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 /// The catalog after all statements of a block, before and after they were planned again.
 pub(super) struct Catalogs<'a> {
@@ -100,43 +98,6 @@ impl Catalogs<'_> {
             },
         }
     }
-}
-
-/// Whether the functions that a statement may call are the same in both catalogs. Plans contain
-/// their bodies and do not name them, so this goes by the names in the statement's text and in
-/// these bodies.
-pub(super) fn calls_same_functions(text: &str, old: &Catalog, new: &Catalog) -> bool {
-    let is_same = |old: &&Arc<UserFunction>, new: &&Arc<UserFunction>| {
-        (&old.body, &old.options) == (&new.body, &new.options)
-            && pairwise(&old.parameters, &new.parameters, |old, new| {
-                old.default == new.default
-            })
-    };
-    let mut names =
-        BTreeSet::from_iter(old.functions.iter().map(|function| function.name.as_str()));
-    let mut texts = vec![text];
-    while let Some(text) = texts
-        .pop()
-        .filter(|_| !names.is_empty())
-        .map(str::to_lowercase)
-    {
-        for name in names.extract_if(.., |name| has_word(&text, &name.to_lowercase())) {
-            let [old, new] =
-                [old, new].map(|catalog| Vec::from_iter(catalog.functions.named(name)));
-            if !pairwise(&old, &new, is_same) {
-                return false;
-            }
-            texts.extend(old.into_iter().map(|function| function.body.sql.as_str()));
-        }
-    }
-    true
-}
-
-fn has_word(text: &str, word: &str) -> bool {
-    let continues = |c: char| c.is_alphanumeric() || c == '_';
-    text.match_indices(word).any(|(at, _)| {
-        !text[..at].ends_with(continues) && !text[at + word.len()..].starts_with(continues)
-    })
 }
 
 fn keys(item: &Item) -> &[KeyConstraint] {
