@@ -36,6 +36,7 @@ mod spellings;
 mod state;
 mod steady;
 mod storage;
+mod tpcc;
 mod views;
 
 use std::process::ExitCode;
@@ -55,6 +56,8 @@ enum Command {
     SideBySide(side_by_side::Options),
     /// pgbench's default script and sysbench's oltp_read_write, beside PostgreSQL 15.
     Oltp(oltp::Options),
+    /// A workload derived from TPC-C, beside PostgreSQL 15 at SERIALIZABLE.
+    Tpcc(tpcc::Options),
     /// Point SELECTs over TLS, and by a role that is no superuser.
     Access(access::Options),
     /// Queries that run once over a million rows, beside PostgreSQL 15.
@@ -127,6 +130,7 @@ async fn run(command: Command) -> Result<()> {
     match command {
         Command::SideBySide(options) => side_by_side::run(&options).await,
         Command::Oltp(options) => oltp::run(&options).await,
+        Command::Tpcc(options) => tpcc::run(&options).await,
         Command::Access(options) => access::run(&options).await,
         Command::OneShot(options) => one_shot::run(&options).await,
         Command::Reads(options) => reads::run(&options).await,

@@ -27,6 +27,11 @@ pub const TABLES: [&str; 8] = [
 
 /// Loads one table, and returns the number of its rows.
 pub async fn copy(sql: &Sql, table: &str, scale: f64) -> Result<u64> {
+    copy_csv(sql, table, csv(table, scale)).await
+}
+
+/// Loads lines of CSV into any table, and returns their number.
+pub async fn copy_csv(sql: &Sql, table: &str, lines: impl Iterator<Item = String>) -> Result<u64> {
     let sink = sql
         .client()
         .copy_in(&format!("copy {table} from stdin with (format csv)"))
@@ -34,7 +39,7 @@ pub async fn copy(sql: &Sql, table: &str, scale: f64) -> Result<u64> {
         .map_err(|e| anyhow::anyhow!("{table}: {}", error_text(&e)))?;
     futures::pin_mut!(sink);
     let mut chunk = BytesMut::new();
-    for line in csv(table, scale) {
+    for line in lines {
         chunk.extend_from_slice(line.as_bytes());
         chunk.extend_from_slice(b"\n");
         if chunk.len() >= COPY_CHUNK_BYTES {
