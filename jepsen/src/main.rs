@@ -9,6 +9,7 @@
 //! this is not: a part of the server; it links none of it.
 //!
 //! `interleave` breaks nothing: it runs small transactions in every order of their steps.
+//! Nor does `false-conflicts`, which counts the blocks that fail although their reads still hold.
 //!
 //! Every run prints its seed and the arguments that replay it, and ends with exit status 0 only if
 //! everything was checked and held.
@@ -27,6 +28,7 @@ mod cancel;
 mod deployment;
 mod endpoint;
 mod failover;
+mod false_conflicts;
 mod flip;
 mod history;
 mod interleave;
@@ -101,6 +103,9 @@ enum Command {
     /// Small transactions in every order of their steps: each outcome must be that of a serial
     /// order.
     Interleave(interleave::Options),
+    /// Random indexed queries beside random writes: a block must fail if its answer has changed,
+    /// and overall no more often than in PostgreSQL.
+    FalseConflicts(false_conflicts::Options),
 }
 
 #[tokio::main]
@@ -148,6 +153,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Source(options) => source::run(&options).await,
         Command::Random(options) => random::run(&options).await,
         Command::Interleave(options) => interleave::run(&options).await,
+        Command::FalseConflicts(options) => false_conflicts::run(&options).await,
     }?;
     Ok(ExitCode::SUCCESS)
 }

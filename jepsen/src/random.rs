@@ -17,7 +17,7 @@
 //! fails. The server's own choice skips rows that a join does not need, and their errors. So it may
 //! answer where the interpreter divides by zero, but only if PostgreSQL gives the same answer.
 
-mod dice;
+pub mod dice;
 mod document;
 mod expr;
 mod function;
