@@ -60,7 +60,8 @@ impl<'a> ColumnDifference<'a> {
 
     /// Adds a row if it satisfies a predicate. Returns whether there are now too many to compare.
     pub fn add_matching(&mut self, predicates: &[Predicate], row: RowRef<'_>, diff: Diff) -> bool {
-        if self.shard.matches(predicates, row) {
+        if self.shard.matches(predicates, row) && !(diff > 0 && Bug::RangeMissesPhantom.is_active())
+        {
             self.add(row, diff);
         }
         self.weight > self.shard.thresholds.compared_rows_max
