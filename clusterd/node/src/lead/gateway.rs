@@ -2,7 +2,7 @@
 //!
 //! A peek can go four ways. Each is tried when those before it do not answer soon:
 //! 1. the CLUSTER's leader, if it is this node: [`Lead::peek`];
-//! 2. a replica on this node (`local_replica`), or else one in its zone;
+//! 2. a replica on this node (`local_replica`), or else one that is reached sooner than through the leader;
 //! 3. the leader on another node: `leader_search` finds it, `remote_read` sends it the read;
 //! 4. replicas on other nodes, if the leader is silent.
 //!
@@ -96,17 +96,22 @@ impl LocalCluster {
         request: &'a PeekRequest,
     ) -> BoxFuture<'a, Result<Rows>> {
         Box::pin(async move {
+            let distant = self.replica_behind_leader();
             let here = async {
                 match self.peek_local_replica(request).await {
                     Some(answer) => Some(answer),
-                    None => self.peek_replica_in_zone(request).await,
+                    None => {
+                        let node = self.replica_in_zone().or(distant.map(|(node, _)| node));
+                        self.peek_replica(node?, request).await
+                    }
                 }
             };
+            let hedge = HEDGE + distant.map_or(Duration::ZERO, |(_, round_trip)| 2 * round_trip);
             tokio::pin!(here);
             let answer = tokio::select! {
                 biased;
                 answer = &mut here => Some(answer),
-                () = self.shared.host.clock.sleep(HEDGE) => None,
+                () = self.shared.host.clock.sleep(hedge) => None,
             };
             match answer {
                 Some(Some(answer)) => answer,
@@ -120,25 +125,38 @@ impl LocalCluster {
         })
     }
 
-    /// Reads from a replica on other nodes of this zone. `None`: there is none that can answer, or
-    /// the leader is in this zone, and knows better which replica to ask.
-    async fn peek_replica_in_zone(&self, request: &PeekRequest) -> Option<Result<Rows>> {
-        let env = &self.shared.env;
-        let node = {
-            let state = env.storage().view();
-            let members = state.members();
-            members.zones().of(self.shared.node)?;
-            let replicas = members.placements().get(&self.cluster)?.replicas.keys();
-            let hosts = replicas.map(|replica| members.replica_nodes(self.cluster, *replica));
-            let nearby = Vec::from_iter(
-                hosts.filter(|hosts| !hosts.contains(&self.shared.node) && env.are_nearby(hosts)),
-            );
-            // Gateways choose different replicas.
-            nearby[(self.shared.node.0 as usize).checked_rem(nearby.len())?][0]
-        };
-        if env.are_nearby(self.known_leader().as_slice()) {
+    /// The first node of a replica on other nodes of this zone. `None`: there is none, or the leader is
+    /// in this zone, and knows better which replica to ask.
+    fn replica_in_zone(&self) -> Option<NodeId> {
+        let (env, state) = (&self.shared.env, self.shared.env.storage().view());
+        let members = state.members();
+        members.zones().of(self.shared.node)?;
+        let replicas = members.placements().get(&self.cluster)?.replicas.keys();
+        let hosts = replicas.map(|replica| members.replica_nodes(self.cluster, *replica));
+        let nearby =
+            hosts.filter(|hosts| !hosts.contains(&self.shared.node) && env.are_nearby(hosts));
+        let node = self.choose(Vec::from_iter(nearby.map(|hosts| hosts[0])))?;
+        (!env.are_nearby(self.known_leader().as_slice())).then_some(node)
+    }
+
+    /// The node of a replica and the round trip, if the network is slow and the leader would have to
+    /// pass the read on to another node.
+    fn replica_behind_leader(&self) -> Option<(NodeId, Duration)> {
+        let round_trip = self.shared.env.long_round_trip()?;
+        let nodes = Vec::from_iter(self.wanted().borrow().replicas.values().copied());
+        if nodes.contains(&self.shared.node) || nodes.contains(&self.known_leader()?) {
             return None;
         }
+        Some((self.choose(nodes)?, round_trip))
+    }
+
+    /// Gateways choose different replicas.
+    fn choose(&self, nodes: Vec<NodeId>) -> Option<NodeId> {
+        Some(nodes[(self.shared.node.0 as usize).checked_rem(nodes.len())?])
+    }
+
+    /// Reads from a replica without the leader. `None`: it cannot answer.
+    async fn peek_replica(&self, node: NodeId, request: &PeekRequest) -> Option<Result<Rows>> {
         match send_read(&self.shared, node, &self.direct_call(request)).await {
             RemoteAnswer::Rows(rows) => Some(Ok(rows)),
             RemoteAnswer::Failed(error) => Some(Err(error)),
