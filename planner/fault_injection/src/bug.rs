@@ -287,4 +287,6 @@ bugs! {
     UsedColumnsUnchecked = "h155",
     /// A block moves to a catalog in which its names mean other objects.
     MoveIgnoresNames = "h156",
+    /// A transaction commits although a swap has given its tables other names.
+    CommitIgnoresSwap = "h162",
 }

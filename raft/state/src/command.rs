@@ -335,6 +335,9 @@ pub enum Check {
         columns: Vec<usize>,
         since: Timestamp,
     },
+    /// The schema still has this name. The versions of its objects do not show a swap. Used from
+    /// feature level 4 on.
+    SchemaNamed { schema: SchemaId, name: String },
 }
 
 /// Changes to one shard. Apply assigns their timestamp.

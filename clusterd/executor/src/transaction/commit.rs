@@ -7,7 +7,7 @@ use crate::transaction::durable_locks::locks_held;
 
 use crate::transaction::slots::{drop_slots, slots_of_dropped};
 use crate::transaction::temporary::{created_schema, drop_temporary_tables};
-use crate::transaction::{conflict, legacy_locks, locks, rejection, stage};
+use crate::transaction::{conflict, legacy_locks, locks, names, rejection, stage};
 use catalog::ItemKind;
 use node::env::commit::txn_bytes;
 use node::maintenance::{build_trees, lacking_trees};
@@ -55,6 +55,7 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
     if !unlocked.locks.is_empty() {
         checks.insert(0, Check::Locks(unlocked.locks.clone()));
     }
+    checks.extend(names::schema_checks(attempt.txn));
     checks.extend(locks_held(attempt));
     checks.extend(rights_check(attempt.context, attempt.txn));
     let loads = attempt

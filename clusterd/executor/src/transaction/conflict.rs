@@ -42,6 +42,7 @@ impl ConflictKind {
             | Check::SequenceUnchanged { .. }
             | Check::LocksHeld { .. }
             | Check::RightsUnchanged { .. }
+            | Check::SchemaNamed { .. }
             | Check::Proven(_)
             | Check::Loaded(_)
             | Check::Locks(_) => return None,

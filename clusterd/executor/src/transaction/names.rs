@@ -6,9 +6,11 @@
 
 use catalog::functions::UserFunction;
 use catalog::{Catalog, Item};
-use repr::{GlobalId, SchemaId};
+use fault_injection::Bug;
+use repr::{Feature, GlobalId, SchemaId};
 use session::transaction::Transaction;
 use session::transaction::history::uses;
+use state::command::Check;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -51,6 +53,37 @@ pub(super) fn mean_the_same(
     let inputs = old.with_inputs(used).into_iter();
     texts.extend(inputs.flat_map(|item| expressions_of(old, item)));
     with_function_texts(texts, old, new).is_some_and(|texts| names_same_objects(&texts, old, new))
+}
+
+/// The conditions under which no swap has taken the transaction's objects away. Otherwise it could
+/// write to a table after a reader has seen that table, without the write, under its new name.
+pub(super) fn schema_checks(txn: &Transaction) -> Vec<Check> {
+    let checks_catalog = txn.depends_on_catalog();
+    let catalog = txn
+        .snapshot()
+        .read_point()
+        .map(|point| point.state.catalog());
+    let Some(catalog) = catalog.filter(|catalog| {
+        catalog.level.has(Feature::SchemaNameChecks)
+            && !checks_catalog
+            && !txn.status().is_read_committed()
+            && !Bug::CommitIgnoresSwap.is_active()
+    }) else {
+        return vec![];
+    };
+    let items = (txn.reads().definitions()).filter_map(|(id, _)| catalog.item(id));
+    let mut checks = vec![];
+    for schema in items.map(|item| item.schema) {
+        let is_checked =
+            |check: &Check| matches!(check, Check::SchemaNamed { schema: of, .. } if *of == schema);
+        if !checks.iter().any(is_checked)
+            && let Some(found) = catalog.schemas.get(&schema)
+        {
+            let name = found.name.clone();
+            checks.push(Check::SchemaNamed { schema, name });
+        }
+    }
+    checks
 }
 
 /// Whether several of the objects have other names now. A statement that uses them all may then use

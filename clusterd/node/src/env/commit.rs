@@ -248,6 +248,7 @@ fn check_bytes(check: &Check) -> usize {
         Check::KeyReferenced { key, .. } | Check::KeyRemoved { key, .. } => key.as_ref(),
         Check::ShardUnchanged { .. }
         | Check::RightsUnchanged { .. }
+        | Check::SchemaNamed { .. }
         | Check::CatalogUnchanged { .. }
         | Check::SequenceUnchanged { .. }
         | Check::Proven(_)

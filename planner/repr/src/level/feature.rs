@@ -203,5 +203,7 @@ features! {
         LargeWritesBesideLocks,
         /// A request to the lock manager can say when its locks expire.
         ExpiringLocks,
+        /// A commit checks the names of the schemas whose objects it has used.
+        SchemaNameChecks,
     }
 }

@@ -105,6 +105,7 @@ impl<'a> Used<'a> {
             | Check::KeyUnchanged { .. }
             | Check::CatalogUnchanged { .. }
             | Check::RightsUnchanged { .. }
+            | Check::SchemaNamed { .. }
             | Check::SequenceUnchanged { .. }
             | Check::RowsUnchanged { .. }
             | Check::ColumnsUnchanged { .. }

@@ -242,6 +242,7 @@ impl State {
             | Check::KeyRemoved { .. }
             | Check::LocksHeld { .. }
             | Check::RightsUnchanged { .. }
+            | Check::SchemaNamed { .. }
             | Check::Locks(_)
             | Check::Proven(_)
             | Check::Loaded(_) => return Ok(()),

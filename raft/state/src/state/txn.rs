@@ -254,6 +254,11 @@ impl State {
             Check::CatalogUnchanged { .. } | Check::RightsUnchanged { .. } => {
                 Err(Outcome::CatalogMoved)
             }
+            Check::SchemaNamed { schema, name } => {
+                let found = self.catalog.schemas.get(schema);
+                let has_name = found.is_some_and(|found| found.name == *name);
+                has_name.then_some(()).ok_or(Outcome::CatalogMoved)
+            }
             Check::SequenceUnchanged { sequence, set_at } => {
                 let value = self.sequences.get(sequence);
                 if value.is_some_and(|value| value.set_at == *set_at) {

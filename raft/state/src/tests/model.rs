@@ -205,6 +205,7 @@ impl Model {
                 (*shard, *since)
             }
             Check::RightsUnchanged { .. }
+            | Check::SchemaNamed { .. }
             | Check::CatalogUnchanged { .. }
             | Check::SequenceUnchanged { .. }
             | Check::KeyReferenced { .. }
