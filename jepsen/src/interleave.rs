@@ -58,6 +58,10 @@ pub struct Options {
     /// With several nodes, the sessions of a case are on different ones.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=3))]
     nodes: u8,
+    /// With three nodes, one of the first two sessions is on a follower that receives ENV's log this
+    /// many milliseconds late.
+    #[arg(long, value_name = "MS", requires = "nodes")]
+    lag: Option<u32>,
     /// Cases are drawn until they have this many interleavings. The fixed cases run before them.
     #[arg(long, default_value_t = 5000)]
     interleavings: usize,
@@ -189,6 +193,9 @@ fn run_job(options: &Options, seed: u64, work: &Mutex<Work>) -> Result<()> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let end = runtime.enable_all().build()?.block_on(async {
         let servers = options.start_servers().await?;
+        if let Some(lag) = options.lag {
+            servers.delay_follower(lag).await?;
+        }
         let end = check_cases(options, seed, &servers, work).await;
         end.with_context(|| format!("the servers printed (end):\n{}", servers.output_end()))
     });
@@ -279,6 +286,7 @@ impl Options {
             flag("binary", binary),
             flag("postgres", self.postgres.clone()),
             flag("nodes", (self.nodes > 1).then(|| self.nodes.to_string())),
+            flag("lag", self.lag.map(|lag| lag.to_string())),
             flag("theme", self.theme.clone()),
             flag("planted", self.planted.clone()),
             self.lose_locks.then(|| " --lose-locks".to_owned()),

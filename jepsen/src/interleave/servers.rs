@@ -44,6 +44,16 @@ impl Servers {
         })
     }
 
+    /// The other follower forms the majority, so commits are acknowledged before this one has them.
+    pub async fn delay_follower(&self, millis: u32) -> Result<()> {
+        let mesh = self.mesh().filter(|mesh| mesh.count() == 3);
+        let mesh = mesh.context("--lag needs --nodes 3")?;
+        let leader = mesh.roles(0, None).await?.env_leader;
+        let follower = usize::from(mesh.id(1) != leader);
+        let order = format!("set lane=raft direction=in delay_ms={millis}..{millis}");
+        Ok(mesh.order(follower, &order)?)
+    }
+
     pub fn running(address: &str) -> Result<Servers> {
         let target = Target::parse(address).context("--postgres is not user@host:port/dbname")?;
         Ok(Servers::Running(target))

@@ -94,6 +94,19 @@ impl Step {
         Step::new("rollback").in_scope(Scope::End)
     }
 
+    /// Both statements in one query string.
+    pub fn then(mut self, next: Step) -> Step {
+        self.text = format!("{}; {}", self.text, next.text);
+        self.locks.extend(next.locks);
+        self.conflict_free(When::Never)
+    }
+
+    /// The statements between the begin and the end of a DO.
+    pub fn within(mut self, begin: &str, end: &str) -> Step {
+        self.text = format!("{begin} {}; {end}", self.text);
+        self
+    }
+
     pub fn in_scope(self, scope: Scope) -> Step {
         Step { scope, ..self }
     }

@@ -2,11 +2,13 @@
 //! a case share one theme and two or three keys, so that they meet.
 
 mod accounts;
+mod batches;
 mod counters;
 mod families;
 mod jobs;
 mod migrations;
 mod seats;
+mod swaps;
 mod tickets;
 
 use super::draw::Draw;
@@ -14,14 +16,16 @@ use super::session::Dialect;
 use super::step::Step;
 
 pub use accounts::ACCOUNTS;
+pub use batches::BATCHES;
 pub use counters::COUNTERS;
 pub use families::{FAMILIES, TREES};
 pub use jobs::JOBS;
 pub use migrations::{MIGRATIONS, add_check, alter_type, create_unique_index};
 pub use seats::SEATS;
+pub use swaps::SWAPS;
 pub use tickets::TICKETS;
 
-pub const THEMES: [&Theme; 7] = [
+pub const THEMES: [&Theme; 9] = [
     &SEATS,
     &ACCOUNTS,
     &FAMILIES,
@@ -29,6 +33,8 @@ pub const THEMES: [&Theme; 7] = [
     &COUNTERS,
     &MIGRATIONS,
     &TICKETS,
+    &BATCHES,
+    &SWAPS,
 ];
 
 pub struct Theme {
