@@ -4,6 +4,7 @@ mod job_queues;
 mod locking_reads;
 pub mod locks;
 mod long_statements;
+mod pipelines;
 mod queue_reads;
 mod read_checks;
 mod read_committed;

@@ -192,6 +192,9 @@ scripts! {
     h80_a_deposed_leader_draws_no_number,
     h81_numbers_rise_whichever_node_has_a_range,
     h82_serializable_is_strict_while_a_majority_answers,
+    h157_a_lagging_node_answers_nothing_unconfirmed,
+    h159_deferred_locks_order_like_others,
+    transactions_wait_for_few_round_trips,
     a_disk_fills_at_each_operation,
     a_lagging_view_gets_a_snapshot_with_parts,
     a_view_outlasts_unreachable_parts,
@@ -302,6 +305,11 @@ fn planted_bugs_are_caught() {
         ("h81", "h81"),
         ("h82", "h82"),
         ("h83", "h82"),
+        ("h157", "h157"),
+        ("h158", "h157"),
+        ("h159", "h159"),
+        ("h160", "h159"),
+        ("h161", "h159"),
     ];
     let mut passed = std::collections::BTreeSet::new();
     for (bug, row) in bugs {

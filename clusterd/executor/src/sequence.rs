@@ -10,8 +10,8 @@ mod demand;
 use crate::advisory::{advisory_lock, unlock_all};
 use crate::notify;
 use crate::transaction::durable_locks::locks_held;
-use crate::transaction::rejection;
 use crate::transaction::scratch::empty_txn;
+use crate::transaction::{rejection, speculation};
 use catalog::grants::Privileges;
 use catalog::{Catalog, Item, Sequence, SequencePosition};
 use introspection::{sessions, statements};
@@ -418,6 +418,10 @@ async fn take_numbers(
     attempt.txn.status().check_writable("nextval()")?;
     let (item, sequence) = find_sequence(catalog, id)?;
     check_decided(attempt.txn, id)?;
+    if speculation::has_deferred_locks(attempt) {
+        // The earlier holders of these locks may still draw.
+        Box::pin(speculation::take_deferred_locks(attempt)).await?;
+    }
     let Some(reply) = attempt.adapter.sequences().take(id, wanted as u64) else {
         let drawn = draw_at_leader(attempt.adapter, attempt.numbers_mut(), item, sequence);
         return Box::pin(drawn).await;

@@ -7,7 +7,7 @@
 //!   keeps inserts out of the scratch state until a statement may read them.
 //! - Locks: [`locks`] asks the lock manager and waits, [`claims`] locks the rows that were written,
 //!   and [`durable_locks`] enters the client's own locks in the log. `legacy_locks` serves
-//!   upgrades.
+//!   upgrades. [`speculation`] lets a request ask for all its locks and its read point at once.
 //! - Commit: [`commit`] sends the transaction, [`stage`] and [`load`] carry a large one,
 //!   and [`rejection`] has the errors. [`temporary`] does what ON COMMIT says, `slots` drops the
 //!   replication slots of dropped sources.
@@ -32,6 +32,7 @@ pub mod scratch;
 pub mod settings;
 mod slots;
 pub mod snapshot;
+pub mod speculation;
 pub mod stage;
 pub mod temporary;
 pub mod unapplied;

@@ -6,11 +6,13 @@
 //! await.
 
 mod backup;
+mod batch;
 mod cohort;
 pub mod copy;
 pub mod errors;
 pub mod frame;
 mod keepalive;
+mod lookahead;
 pub mod rows;
 pub mod startup;
 pub mod stream;
@@ -21,7 +23,9 @@ use crate::run::cached::run_cached;
 use crate::run::commit::finish_pipeline;
 use crate::run::portal::{may_wait_for_sync, put_portal, run_portal, take_portal};
 use crate::run::rollback::abandon_pipeline;
+use crate::run::speculation;
 use crate::script::run_simple;
+use crate::script::sequence::{StatementSequence, Step};
 use bytes::{Bytes, BytesMut};
 
 use executor::prepare::parse_held;
@@ -314,10 +318,14 @@ struct Connection {
     reader: Reader,
     keepalive: Keepalive,
     input: BytesMut,
+    /// The bytes at the start of `input` that had arrived when the session's request began.
+    arrived_bytes: usize,
     writer: Writer,
     session: Session,
     /// After an error in the extended protocol, everything up to the next Sync is ignored.
     skip_to_sync: bool,
+    /// The error that has ended a [`batch`].
+    withheld_error: Option<SqlError>,
     /// The client is idle: it got ReadyForQuery outside a transaction block and has sent no request
     /// since. Notifications are sent only in this state.
     rests: bool,
@@ -331,9 +339,11 @@ impl Connection {
             reader,
             keepalive,
             input: BytesMut::with_capacity(8 * 1024),
+            arrived_bytes: 0,
             writer: Writer::new(socket),
             session,
             skip_to_sync: false,
+            withheld_error: None,
             rests: false,
             cohort: cohort::Cohort::default(),
         }
@@ -388,83 +398,93 @@ impl Connection {
             }
             self.keepalive.follow(self.session.settings(), &self.reader);
             let idle_limit = self.session.idle_limit();
-            let Some(message) = self.next_request(idle_limit).await? else {
+            if !self.await_request(idle_limit).await? {
                 return Ok(());
-            };
+            }
             self.rests = false;
-            match message {
-                Message::Terminate => return Ok(()),
-                Message::Sync => self.sync().await?,
-                Message::Flush => self.writer.flush().await?,
-                // Late COPY messages after an error are discarded, as the protocol requires.
-                Message::CopyData(_) | Message::CopyDone | Message::CopyFail(_) => {}
-                // After an error everything up to the next Sync is ignored, even a Query: the
-                // client may have sent it before it received the error.
-                Message::Query(_)
-                | Message::Parse { .. }
-                | Message::Bind { .. }
-                | Message::Describe(..)
-                | Message::Execute { .. }
-                | Message::Close(..)
-                | Message::Password
-                | Message::NotText { .. }
-                    if self.skip_to_sync => {}
-                Message::Query(query) => self.query(&query).await?,
-                Message::Parse {
-                    name,
-                    query,
-                    type_oids,
-                } => self.parse(name, &query, &type_oids).await?,
-                Message::Bind {
-                    portal,
-                    statement,
-                    param_formats,
-                    values,
-                    formats,
-                } => {
-                    let bound = crate::run::portal::bind(
-                        &mut self.session,
-                        portal,
-                        &statement,
-                        &param_formats,
-                        &values,
-                        formats,
-                    );
-                    self.bound(bound)?;
-                }
-                Message::Describe(target, name) => self.describe(target, &name).await?,
-                Message::Execute { portal, rows_max } => self.execute(portal, rows_max).await?,
-                Message::Close(target, name) => self.close(target, &name)?,
-                Message::NotText { simple, error } => {
-                    self.extended_error(error)?;
-                    // After a Query the client waits for ReadyForQuery and sends no Sync.
-                    if simple {
-                        self.sync().await?;
-                    }
-                }
-                Message::Password => {
-                    return Err(CloseReason::Fatal(SqlError::fatal(
-                        SqlState::PROTOCOL_VIOLATION,
-                        "unexpected message from the client",
-                    )));
-                }
+            if self.begins_batch() && Box::pin(self.run_batch()).await? {
+                continue;
+            }
+            if let Some(message) = self.take_message()? {
+                self.handle(message).await?;
             }
         }
     }
 
-    /// As [`Connection::next_message`]. An idle client gets notifications while it waits.
-    async fn next_request(
+    async fn handle(&mut self, message: Message) -> std::result::Result<(), CloseReason> {
+        match message {
+            Message::Terminate => return Err(CloseReason::Closed),
+            Message::Sync => self.sync().await?,
+            Message::Flush => self.writer.flush().await?,
+            // Late COPY messages after an error are discarded, as the protocol requires.
+            Message::CopyData(_) | Message::CopyDone | Message::CopyFail(_) => {}
+            // After an error everything up to the next Sync is ignored, even a Query: the
+            // client may have sent it before it received the error.
+            Message::Query(_)
+            | Message::Parse { .. }
+            | Message::Bind { .. }
+            | Message::Describe(..)
+            | Message::Execute { .. }
+            | Message::Close(..)
+            | Message::Password
+            | Message::NotText { .. }
+                if self.skip_to_sync => {}
+            Message::Query(query) => self.query(&query).await?,
+            Message::Parse {
+                name,
+                query,
+                type_oids,
+            } => self.parse(name, &query, &type_oids).await?,
+            Message::Bind {
+                portal,
+                statement,
+                param_formats,
+                values,
+                formats,
+            } => {
+                let bound = crate::run::portal::bind(
+                    &mut self.session,
+                    portal,
+                    &statement,
+                    &param_formats,
+                    &values,
+                    formats,
+                );
+                self.bound(bound)?;
+            }
+            Message::Describe(target, name) => self.describe(target, &name).await?,
+            Message::Execute { portal, rows_max } => self.execute(portal, rows_max).await?,
+            Message::Close(target, name) => self.close(target, &name)?,
+            Message::NotText { simple, error } => {
+                self.extended_error(error)?;
+                // After a Query the client waits for ReadyForQuery and sends no Sync.
+                if simple {
+                    self.sync().await?;
+                }
+            }
+            Message::Password => {
+                return Err(CloseReason::Fatal(SqlError::fatal(
+                    SqlState::PROTOCOL_VIOLATION,
+                    "unexpected message from the client",
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// As [`Connection::await_message`]. An idle client gets notifications while it waits.
+    async fn await_request(
         &mut self,
         idle_limit: Option<Duration>,
-    ) -> std::result::Result<Option<Message>, CloseReason> {
+    ) -> std::result::Result<bool, CloseReason> {
         loop {
             let inbox = self.session.inbox().cloned();
             let Some(inbox) = inbox.filter(|_| self.rests) else {
-                return self.next_message(idle_limit).await;
+                return self.await_message(idle_limit).await;
             };
             tokio::select! {
                 biased;
-                message = self.next_message(idle_limit) => return message,
+                arrived = self.await_message(idle_limit) => return arrived,
                 () = inbox.news() => {}
             }
             self.send_notifications()?;
@@ -499,22 +519,31 @@ impl Connection {
         Ok(())
     }
 
-    /// Returns the next message, or `None` if the client has closed the connection. Fails if none
-    /// arrives within `idle_limit`. Cancel safe.
-    async fn next_message(
+    /// Removes the next message from the input, if all of it has arrived.
+    fn take_message(&mut self) -> std::result::Result<Option<Message>, CloseReason> {
+        let (encoding, buffered) = (self.session.settings().client_encoding(), self.input.len());
+        let Some(message) = frame::next_message(&mut self.input, encoding)? else {
+            return Ok(None);
+        };
+        let left = self.arrived_bytes.checked_sub(buffered - self.input.len());
+        self.arrived_bytes = left.unwrap_or_else(|| {
+            self.session.request_mut().begin();
+            self.input.len()
+        });
+        // The message that ends a COPY counts as a further request, like one after a statement.
+        let is_copy = matches!(message, Message::CopyData(_) | Message::CopyDone);
+        let has_more = is_copy || !frame::ends_with_statement(&self.input);
+        self.session.cancel().set_has_more(has_more);
+        Ok(Some(message))
+    }
+
+    /// Waits for a complete message. Returns false if the client has closed the connection, and fails
+    /// if none arrives within `idle_limit`. Cancel safe.
+    async fn await_message(
         &mut self,
         idle_limit: Option<Duration>,
-    ) -> std::result::Result<Option<Message>, CloseReason> {
-        loop {
-            let encoding = self.session.settings().client_encoding();
-            if let Some(message) = frame::next_message(&mut self.input, encoding)? {
-                // The message that ends a COPY counts as a further request, like one after a
-                // statement.
-                let is_copy = matches!(message, Message::CopyData(_) | Message::CopyDone);
-                let has_more = is_copy || !frame::ends_with_statement(&self.input);
-                self.session.cancel().set_has_more(has_more);
-                return Ok(Some(message));
-            }
+    ) -> std::result::Result<bool, CloseReason> {
+        while frame::complete_length(&mut self.input)?.is_none() {
             let read = self.reader.read_buf(&mut self.input);
             let count = tokio::select! {
                 biased;
@@ -523,10 +552,11 @@ impl Connection {
                 () = after(&*self.session.adapter().host().clock, idle_limit) => return Err(CloseReason::Fatal(self.session.idle_too_long())),
             };
             if count == 0 {
-                return Ok(None);
+                return Ok(false);
             }
             self.cohort.end_stage().await;
         }
+        Ok(true)
     }
 
     fn send_notices(&mut self) -> std::io::Result<()> {
@@ -597,7 +627,11 @@ impl Connection {
         }
         // Several statements in one string share an implicit transaction.
         let several = statements.len() > 1;
-        for statement in statements {
+        self.send_notices()?;
+        let mut statements = StatementSequence::new(statements);
+        while let Some(statement) =
+            (statements.next(&mut self.session, self.writer.position())).await
+        {
             if several {
                 begin_pipeline(&mut self.session.attempt());
             }
@@ -610,8 +644,14 @@ impl Connection {
                 Ok(output) => self.send(output, &[], Protocol::Simple).await?,
                 Err(error) => Err(error),
             };
-            if sent.is_err() {
-                return Ok(sent);
+            let is_full = self.writer.is_full();
+            match (statements.end_statement(&mut self.session, sent, is_full)).await {
+                Step::Continue => {}
+                Step::Discard(start) => self.writer.truncate(start),
+                Step::Fail(error, start) => {
+                    start.inspect(|start| self.writer.truncate(*start));
+                    return Ok(Err(error));
+                }
             }
         }
         Ok(Ok(()))
@@ -683,6 +723,11 @@ impl Connection {
         if !self.writer.is_full() {
             return Ok(Ok(()));
         }
+        if self.session.request().speculation().is_some()
+            && let Err(error) = Box::pin(speculation::end(&mut self.session)).await
+        {
+            return Ok(Err(error));
+        }
         if !can_cancel {
             return self.writer.flush().await.map(Ok);
         }
@@ -702,8 +747,10 @@ impl Connection {
     /// Reports an error. In the extended protocol, messages are then ignored until the next Sync.
     fn extended_error(&mut self, error: SqlError) -> std::result::Result<(), CloseReason> {
         fail_transaction(&mut self.session.attempt());
+        self.session.numbers_mut().forget_repetitions();
         self.skip_to_sync = true;
-        self.report(error)
+        self.withhold(error)
+            .map_or(Ok(()), |error| self.report(error))
     }
 
     async fn sync(&mut self) -> std::result::Result<(), CloseReason> {
@@ -816,7 +863,9 @@ impl Connection {
             self.extended_error(error)?;
             // Flush now: during COPY a client checks for errors while it sends data, and sends its
             // Sync only after all data.
-            self.writer.flush().await?;
+            if self.withheld_error.is_none() {
+                self.writer.flush().await?;
+            }
         }
         Ok(())
     }

@@ -13,11 +13,13 @@ pub mod replay;
 mod retry;
 pub(crate) mod rollback;
 mod round;
+pub(crate) mod speculation;
 pub(super) mod statement;
+mod unconfirmed;
 mod write;
 
 use copy::transfer::run_copy;
-use execute::execute;
+use execute::{Start, execute};
 use executor::advisory;
 use executor::prepare::authorize::AuthorizationPhase;
 use executor::prepare::params::named_params;
@@ -26,6 +28,7 @@ use executor::transaction::block::{end_single_statement, fail_transaction};
 use executor::transaction::durable_locks::settle_locks;
 use executor::transaction::locks;
 use executor::transaction::snapshot::{known_point, statement_read_point};
+use executor::transaction::speculation::keep_attempt;
 use planner::statement::definition::unique::with_index_name;
 use repr::error::Result;
 use session::Attempt;
@@ -33,11 +36,14 @@ use session::limits::start_clock;
 use session::monitoring::statements;
 use session::rights::without_hidden_values;
 use session::statement::access::needs_read_point;
+use session::statement::compiled::Compiled;
 use session::statement::output::Output;
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
+use session::statement::repeatability::is_query_or_write;
 use session::transaction::failure::Failure;
 use session::{Session, limits, secrecy};
+use speculation::{Next, Verdict};
 use statement::run_with_retries;
 use std::pin::pin;
 use std::sync::Arc;
@@ -51,7 +57,11 @@ pub(crate) async fn run(
 ) -> Result<Output> {
     statements::begin(session, &prepared.source);
     let began = session.adapter().host().clock.now();
-    let mut result = run_nested(session, Arc::clone(&prepared), params).await;
+    let mut result = if locks_before_read_point(session, &prepared) {
+        Box::pin(run_speculatively(session, &prepared, params)).await
+    } else {
+        run_nested(session, Arc::clone(&prepared), params).await
+    };
     let took = session.adapter().host().clock.now().since(began);
     session
         .adapter()
@@ -62,6 +72,42 @@ pub(crate) async fn run(
     result
 }
 
+/// Whether a statement of a block would wait for the leader twice: for a read point, and then for its
+/// locks.
+fn locks_before_read_point(session: &Session, prepared: &Prepared) -> bool {
+    let takes_locks = || match &prepared.compiled {
+        Compiled::Dml(dml) => {
+            dml.links
+                || !write::is_plain_insert(&prepared.compiled)
+                || session.settings().read_committed()
+        }
+        Compiled::With(_) => true,
+        Compiled::Select(_) | Compiled::Plan(_) => false,
+    };
+    session.txn().status().is_block()
+        && session.txn().needs_read_point()
+        && takes_locks()
+        && !session.adapter().env().group().is_leader()
+}
+
+async fn run_speculatively(
+    session: &mut Session,
+    prepared: &Arc<Prepared>,
+    params: &Params,
+) -> Result<Output> {
+    if !speculation::begin(session).await {
+        return run_nested(session, Arc::clone(prepared), params).await;
+    }
+    loop {
+        let done = run_nested(session, Arc::clone(prepared), params).await;
+        match speculation::conclude(session, done.as_ref().err(), Next::Continue).await {
+            Verdict::Valid => return done,
+            Verdict::Again => {}
+            Verdict::Void(error) => return Err(error),
+        }
+    }
+}
+
 /// As [`run`], but not timed: nested statements count towards the time of their DO.
 async fn run_nested(
     session: &mut Session,
@@ -69,6 +115,9 @@ async fn run_nested(
     params: &Params,
 ) -> Result<Output> {
     session.txn().status().accepts(&prepared.source.statement)?;
+    if session.request().has_speculation() && !is_query_or_write(&prepared.source.statement) {
+        Box::pin(speculation::end(session)).await?;
+    }
     settle_locks(&mut session.attempt()).await?;
     if let Statement::Do(block) = &*prepared.source.statement {
         let done = do_block::run_do(session, block).await;
@@ -118,7 +167,7 @@ pub(crate) async fn attempt(
     session: &mut Session,
     prepared: &Arc<Prepared>,
     params: &Params,
-    blind: bool,
+    start: Start,
 ) -> Result<Output, Failure> {
     session
         .txn_mut()
@@ -134,11 +183,11 @@ pub(crate) async fn attempt(
     }
     let output = {
         let mut attempt = session.attempt();
-        let done = execute(&mut attempt, prepared, params, blind).await;
+        let done = execute(&mut attempt, prepared, params, start).await;
         // An attempt that has to wait for locks is discarded. Any other is kept, because the client
         // sees its result or error.
         if !matches!(done, Err(Failure::Locking(_))) {
-            attempt.keep();
+            keep_attempt(&mut attempt);
         }
         done?
     };

@@ -1,6 +1,7 @@
 //! Statements that arrive as text: the simple query protocol and HTTP.
 
 mod result_memory;
+pub(crate) mod sequence;
 
 use crate::run;
 use crate::run::commit::finish_pipeline;
@@ -13,6 +14,7 @@ use host::BoxFuture;
 use repr::error::Result;
 use repr::{SqlError, SqlState};
 use result_memory::ResultMemory;
+use sequence::{StatementSequence, Step};
 use session::adapter::read_point::latest_state;
 use session::adapter::{Adapter, SessionStart};
 use session::login::Login;
@@ -107,6 +109,7 @@ pub fn run_script<'a>(
 
 /// After an error, ends the implicit transaction of a request. A block stays open, as failed.
 pub fn end_request<T>(session: &mut Session, done: Result<T>) -> Result<T> {
+    session.request_mut().end();
     let done = done.map_err(|error| without_hidden_values(&session.attempt(), error));
     if done.is_err() {
         fail_transaction(&mut session.attempt());
@@ -116,19 +119,29 @@ pub fn end_request<T>(session: &mut Session, done: Result<T>) -> Result<T> {
 }
 
 async fn run_statements(session: &mut Session, text: &str) -> Result<Vec<Output>> {
+    session.request_mut().begin();
     session.set_active(text);
     let (statements, _memory) = parse_held(&session.attempt(), text)?;
     if statements.iter().any(|p| streams_result(&p.statement)) {
         return Err(no_stream());
     }
-    if statements.len() > 1 {
-        begin_pipeline(&mut session.attempt());
-    }
+    let several = statements.len() > 1;
+    let mut statements = StatementSequence::new(statements);
     let (mut outputs, mut memory) = (vec![], ResultMemory::default());
-    for statement in statements {
-        let mut output = run_simple(session, statement).await?;
-        memory.gather(session, &mut output)?;
-        outputs.push(output);
+    while let Some(statement) = statements.next(session, outputs.len()).await {
+        if several && outputs.is_empty() {
+            begin_pipeline(&mut session.attempt());
+        }
+        let done = run_simple(session, statement).await.and_then(|mut output| {
+            memory.gather(session, &mut output)?;
+            outputs.push(output);
+            Ok(())
+        });
+        match statements.end_statement(session, done, false).await {
+            Step::Continue => {}
+            Step::Discard(start) => outputs.truncate(start),
+            Step::Fail(error, _) => return Err(error),
+        }
     }
     finish_pipeline(session).await?;
     memory.attach(&mut outputs);
@@ -181,6 +194,7 @@ pub fn run_repeated<'a>(
 }
 
 async fn run_bound(session: &mut Session, text: &str, params: &[Option<Bytes>]) -> Result<Output> {
+    session.request_mut().begin();
     session.set_active(text);
     prepare::named::prepare(&mut session.attempt(), String::new(), text, &[]).await?;
     if streams_result(&session.statements().get("")?.source.statement) {

@@ -129,6 +129,7 @@ pub struct Metrics {
     pub fetch_rounds: IntCounter,
     pub plans: IntCounter,
     pub retries: IntCounter,
+    pub failed_speculations: IntCounter,
     pub statements: IntCounter,
     pub statement_seconds: Histogram,
 }
@@ -266,6 +267,10 @@ impl Adapter {
                 retries: counter(
                     "clusterd_statement_retries_total",
                     "Statements run again after a definite rejection.",
+                ),
+                failed_speculations: counter(
+                    "clusterd_failed_speculations_total",
+                    "Requests run again because their locks were not free or their reads were outdated.",
                 ),
                 statements: counter("clusterd_statements_total", "Statements run."),
                 statement_seconds: histogram(

@@ -16,6 +16,7 @@ use crate::messages::Messages;
 use crate::monitoring::reports::Reports;
 use crate::numbers::SessionNumbers;
 use crate::registry::{CancelHandle, RunningGuard, SessionKey};
+use crate::request::Request;
 use crate::running::RunningStatement;
 use crate::statement::compiled::CachedMfp;
 use crate::statement::control::ControlPlans;
@@ -23,6 +24,7 @@ use crate::statement::cursor::Cursors;
 use crate::statement::prepared::Statements;
 use crate::transaction::attempt::AttemptStart;
 use crate::transaction::claims::Claim;
+use crate::transaction::reads::UncheckedRead;
 use crate::transaction::{Transaction, TransactionBlock};
 use crate::{Session, SessionParts};
 use plan::Mfp;
@@ -100,6 +102,13 @@ impl Attempt<'_> {
     pub fn keep(&mut self) {
         if let Some(start) = self.start.take() {
             self.txn.keep_attempt(start);
+        }
+    }
+
+    /// As [`Attempt::keep`], for reads of rows that only a validation needs.
+    pub fn keep_without_rows(&mut self, why: UncheckedRead) {
+        if let Some(start) = self.start.take() {
+            self.txn.keep_attempt_without_rows(start, why);
         }
     }
 
@@ -252,6 +261,14 @@ impl Attempt<'_> {
     /// The account for memory that the session keeps between statements.
     pub fn kept(&self) -> &Arc<MemoryAccount> {
         &self.parts.kept
+    }
+
+    pub fn request(&self) -> &Request {
+        &self.parts.request
+    }
+
+    pub fn request_mut(&mut self) -> &mut Request {
+        &mut self.parts.request
     }
 
     pub fn running(&self) -> &RunningStatement {

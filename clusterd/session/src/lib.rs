@@ -29,6 +29,7 @@ pub mod messages;
 pub mod monitoring;
 pub mod numbers;
 pub mod registry;
+pub mod request;
 pub mod rights;
 pub mod running;
 pub mod secrecy;
@@ -62,6 +63,7 @@ use registry::{CancelHandle, Registration, SessionKey};
 use repr::error::{ErrorKind, Result};
 use repr::format::FormatCtx;
 use repr::{Notice, SqlError, SqlState, Timestamp};
+use request::Request;
 use rights::{is_identity, may_set_role};
 use running::RunningStatement;
 use settings::Settings;
@@ -96,6 +98,7 @@ struct SessionParts {
     client: String,
     token_seq: u64,
     last_commit: Timestamp,
+    request: Request,
     running: RunningStatement,
     /// Deadline of the current or last statement (`statement_timeout`).
     ends_at: Option<host::Instant>,
@@ -266,6 +269,7 @@ impl Session {
             client,
             token_seq: 0,
             last_commit: 0,
+            request: Request::default(),
             running: RunningStatement::default(),
             ends_at: None,
             numbers: SessionNumbers::default(),
@@ -489,6 +493,22 @@ impl Session {
 
     pub fn kept(&self) -> &Arc<MemoryAccount> {
         &self.parts.kept
+    }
+
+    pub fn request(&self) -> &Request {
+        &self.parts.request
+    }
+
+    pub fn request_mut(&mut self) -> &mut Request {
+        &mut self.parts.request
+    }
+
+    pub fn numbers(&self) -> &SessionNumbers {
+        &self.parts.numbers
+    }
+
+    pub fn numbers_mut(&mut self) -> &mut SessionNumbers {
+        &mut self.parts.numbers
     }
 
     pub fn held_locks_mut(&mut self) -> &mut HeldLocks {

@@ -2,7 +2,8 @@
 //! taken.
 //!
 //! A statement that runs again uses the same numbers again, so that conflicts leave no gaps, unless
-//! it has to come after a transaction with later numbers.
+//! it has to come after a transaction with later numbers. An INSERT that a pipeline repeats draws for
+//! all its executions at once.
 
 use crate::adapter::Adapter;
 use crate::adapter::sequences::{Draw, Numbers};
@@ -47,6 +48,17 @@ pub struct SessionNumbers {
     taken: Vec<StatementNumbers>,
     /// How many more numbers its rows are expected to use, if they come from ENV's leader.
     expected: BTreeMap<GlobalId, u64>,
+    /// The number of the next statements that execute the same INSERT.
+    repetitions: u64,
+    /// Whether the unused numbers were drawn for the next statement.
+    keeps_unused: bool,
+}
+
+/// The values of `currval` and `lastval`.
+#[derive(Clone)]
+pub struct LastNumbers {
+    current: BTreeMap<GlobalId, i64>,
+    last: Option<GlobalId>,
 }
 
 struct StatementNumbers {
@@ -84,10 +96,49 @@ impl StatementNumbers {
 impl SessionNumbers {
     /// Called before the first attempt at a statement.
     pub fn begin_statement(&mut self) {
-        self.taken.clear();
+        if self.keeps_unused {
+            self.taken.iter_mut().for_each(|taken| taken.used.clear());
+        } else {
+            self.taken.clear();
+        }
+        self.repetitions = self.repetitions.saturating_sub(1);
+        self.keeps_unused = self.repetitions > 0;
         self.expected.clear();
         self.current_before.clear();
         self.last_before = self.last;
+    }
+
+    /// The next `count` statements use the same number of values each. They must have arrived: each
+    /// number has to exceed those that were returned before its statement was sent.
+    pub fn announce_repetitions(&mut self, count: u64) {
+        self.repetitions = count;
+    }
+
+    pub fn has_repetitions(&self) -> bool {
+        self.repetitions > 0
+    }
+
+    /// Whether the running statement has got its numbers from an earlier one.
+    pub fn has_unused(&self) -> bool {
+        self.taken.iter().any(|taken| !taken.unused.is_empty())
+    }
+
+    /// The announced statements do not run. Their numbers are skipped.
+    pub fn forget_repetitions(&mut self) {
+        (self.repetitions, self.keeps_unused) = (0, false);
+    }
+
+    pub fn last_numbers(&self) -> LastNumbers {
+        LastNumbers {
+            current: self.current.clone(),
+            last: self.last,
+        }
+    }
+
+    /// Takes back statements whose answers the client has not seen.
+    pub fn return_to(&mut self, LastNumbers { current, last }: LastNumbers) {
+        (self.current, self.last) = (current, last);
+        self.forget_repetitions();
     }
 
     pub fn expect(&mut self, counts: BTreeMap<GlobalId, u64>) {
@@ -101,6 +152,7 @@ impl SessionNumbers {
             let taken = self.taken.iter().filter(|taken| taken.sequence == id);
             let unused = taken.flat_map(|taken| &taken.unused);
             let expected = self.expected.get(&id).copied().unwrap_or(0);
+            let expected = expected.saturating_mul(1 + self.repetitions);
             expected.saturating_sub(unused.map(|numbers| numbers.count).sum())
         };
         let others = self.expected.keys().filter(|id| **id != sequence);

@@ -11,6 +11,7 @@ pub mod output;
 pub mod params;
 pub mod portal;
 pub mod prepared;
+pub mod repeatability;
 pub mod scan;
 pub mod setting_params;
 pub mod subscription;

@@ -94,6 +94,16 @@ impl Transaction {
         !self.status.is_read_only() || self.has_effects() || self.savepoints.can_write()
     }
 
+    /// Whether the next statement that reads has to ask for a read point.
+    pub fn needs_read_point(&self) -> bool {
+        self.snapshot.read_point().is_none() || self.status.is_read_committed()
+    }
+
+    /// Whether the running statement records the rows that it reads.
+    pub fn records_reads(&self) -> bool {
+        !self.status.is_read_committed() || self.current.is_speculative()
+    }
+
     /// Makes the commit depend on something that a statement has learned.
     pub fn read(&mut self, read: Read) {
         self.reads.record(read);
@@ -131,7 +141,8 @@ impl Transaction {
 
         let existed = |shard: &ShardId| point.state.shard(*shard).is_some();
         let references = self.references.checks(existed);
-        let catalog = self.depends_on_catalog().then(|| Check::CatalogUnchanged {
+        let checks_catalog = self.depends_on_catalog() || self.snapshot.has_unconfirmed_catalog();
+        let catalog = checks_catalog.then(|| Check::CatalogUnchanged {
             version: self.catalog_version(),
         });
         let numbers = self.sequences.checks();

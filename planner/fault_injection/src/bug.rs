@@ -287,6 +287,16 @@ bugs! {
     UsedColumnsUnchecked = "h155",
     /// A block moves to a catalog in which its names mean other objects.
     MoveIgnoresNames = "h156",
+    /// An empty result or an error is answered from an unconfirmed snapshot.
+    UnconfirmedAnswerSent = "h157",
+    /// The catalog of an unconfirmed snapshot is not checked.
+    UnconfirmedCatalogUnchecked = "h158",
+    /// A validation takes the deferred locks without checking the reads.
+    ValidationIgnoresReads = "h159",
+    /// A session waits for a lock before it has the ones that it has deferred.
+    WaitsBeforeDeferredLocks = "h160",
+    /// A speculation goes on past a statement with a lasting effect.
+    LastingEffectRepeated = "h161",
     /// A transaction commits although a swap has given its tables other names.
     CommitIgnoresSwap = "h162",
 }

@@ -1,9 +1,9 @@
 //! The commands for slow links and disks, and for the progress that nodes must make with them.
 
 use super::{Script, duration};
-use crate::client;
 use crate::nodes::{Life, Result};
 use crate::syncs::HANG;
+use crate::{client, sql};
 use goldenscript::ArgumentConsumer;
 use host::Clock;
 use mesh::SimLink;
@@ -13,6 +13,7 @@ use std::time::Duration;
 
 /// The pause between two checks of a node's progress.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
+const COUNTED_RUNS: usize = 3;
 
 impl Script {
     pub(super) async fn run_slowness(
@@ -59,6 +60,16 @@ impl Script {
                     checked.map_or_else(|stall| stall.to_string(), |_| "progress".to_owned())
                 );
             }
+            // trips SESSION of=DURATION "STATEMENTS"...: the round trips of this length for which the
+            // requests wait, one after another. {n} stands for a new number in each run.
+            "trips" => {
+                let name = args.next_pos().ok_or("a session is missing")?;
+                let session = self.sessions.get(name).ok_or("no such session")?.clone();
+                let round_trip = duration(args.take_key("of"))?;
+                let requests = Vec::from_iter(std::iter::from_fn(|| args.next_pos()));
+                let counted = self.count_trips(&session, &requests, round_trip);
+                return self.sim.within(counted).await?;
+            }
             // elections: by how much ENV's term has risen since the last `elections`, if there is one.
             "elections" => {
                 let terms = self
@@ -101,6 +112,33 @@ impl Script {
             _ => return Err("a link takes a node, or both from= and to=".into()),
         }
         Ok(())
+    }
+
+    /// The fewest round trips of some runs. The first one obtains delegations and ranges of numbers.
+    async fn count_trips(
+        &self,
+        session: &sql::Client,
+        requests: &[&str],
+        round_trip: Duration,
+    ) -> Result<String> {
+        let (shared, mut shortest) = (&self.sim.shared, Duration::MAX);
+        for _ in 0..COUNTED_RUNS {
+            let began = shared.clock.now();
+            let number = (began.as_nanos() / 1_000_000).to_string();
+            for request in requests {
+                let answer = session
+                    .clone()
+                    .run(shared.clone(), request.replace("{n}", &number))
+                    .await;
+                if answer.starts_with("error") {
+                    return Ok(answer);
+                }
+            }
+            shortest = shortest.min(shared.clock.now().since(began));
+            // The messages of this run have to arrive before the next one.
+            shared.clock.sleep(2 * round_trip).await;
+        }
+        Ok(format!("{:.0}", shortest.div_duration_f64(round_trip)))
     }
 
     async fn check_progress(&self, life: Arc<Life>, time: Duration, limit: Duration) -> Result<()> {

@@ -65,7 +65,7 @@ pub(super) async fn resolve_conflicts(
             &mut touched,
         )
     })?;
-    if !attempt.txn.status().is_read_committed() {
+    if attempt.txn.records_reads() {
         if touched.is_load() {
             attempt.txn.read(Read::Table(shard));
         } else {

@@ -13,14 +13,14 @@ mod reads;
 
 use crate::query::{Budget, finished_rows};
 use crate::transaction::claims::relation_lock;
-use crate::transaction::durable_locks::{LockReply, identity, refused, request_locks};
+use crate::transaction::durable_locks::{LockReply, identity, offer_rows, refused, request_locks};
 use crate::transaction::locks::{self, lock_or_retry, lock_relations};
 use catalog::ItemKind;
 use catalog::lock_mode::RowLockMode;
 use fault_injection::Bug;
 use plan::Finishing;
 use planner::statement::{LockWait, LockedKey, LockedRows, LockedTable};
-use reads::{LockingQuery, Selection};
+use reads::{LockingQuery, RowChoice};
 use repr::{Datum, Feature, Row, RowArena, ShardId, SqlError, SqlState, SqlType, Timestamp};
 use session::Attempt;
 use session::adapter::Adapter;
@@ -43,6 +43,8 @@ use std::sync::Arc;
 /// So many rows are read beyond those that are wanted and those that are known to be locked: others
 /// lock rows at the same time.
 const SPARE_ROWS: u64 = 32;
+/// The leader chooses among at most this many rows, because it holds up all commits meanwhile.
+const OFFERED_ROWS_MAX: usize = 1_000;
 /// How often a statement looks for rows that others have changed and given back meanwhile.
 const MISSES_MAX: u32 = 3;
 
@@ -118,9 +120,9 @@ pub(super) async fn select_locked(
     let reads = attempt.txn.reads_mut().close_scope(scope);
     let is_filled = wider.limit.is_some_and(|limit| rows.len() as u64 >= limit);
     let selection = if skips {
-        Selection::SkipsLocked
+        RowChoice::SkipsLocked
     } else {
-        Selection::of(attempt.context, &wider, rows.len())
+        RowChoice::of(attempt.context, &wider, rows.len())
     };
     let mut query = LockingQuery::new(attempt.txn, exec, &mut tables, &reads, point, selection);
     let done = if tables.is_empty() {
@@ -272,7 +274,8 @@ async fn lock_rows(
             LockWait::Refuse => IfLocked::Refuse,
             LockWait::Wait | LockWait::Skip => IfLocked::Wait,
         };
-        match lock_choices(attempt, vec![missing.clone()], otherwise).await? {
+        let request = lock_request(attempt, vec![missing.clone()], otherwise);
+        match request_locks(attempt, request).await? {
             LockReply::Locked => {}
             LockReply::Waits => return Err(Failure::Locking(LockRetry::WaitsInLog)),
             LockReply::Refused(NotLocked::Taken) => {
@@ -326,7 +329,8 @@ async fn lock_free_rows(
         wanted
     };
     free.truncate(most);
-    if locks::level(attempt.adapter).has(Feature::LockManager) {
+    let leader_chooses = leader_chooses(attempt.adapter, tables, free.len(), point);
+    if !leader_chooses && locks::level(attempt.adapter).has(Feature::LockManager) {
         free = without_writers(attempt, &choices, &free, wanted, point).await?;
         if free.len() < enough {
             return Err(Failure::Locking(LockRetry::Missed));
@@ -339,7 +343,13 @@ async fn lock_free_rows(
             wanted: wanted as u64,
             enough: enough as u64,
         };
-        match lock_choices(attempt, offered, otherwise).await? {
+        let request = lock_request(attempt, offered, otherwise);
+        let reply = if leader_chooses {
+            offer_rows(attempt, request).await?
+        } else {
+            request_locks(attempt, request).await?
+        };
+        match reply {
             LockReply::Locked => {}
             LockReply::Waits | LockReply::Refused(NotLocked::Taken | NotLocked::Changed) => {
                 return Err(Failure::Locking(LockRetry::Missed));
@@ -357,6 +367,12 @@ async fn lock_free_rows(
         free.retain(is_mine);
     }
     free.truncate(wanted);
+    if leader_chooses {
+        // The manager follows the log, so a write of these rows has nothing to ask for.
+        let targets = free.iter().flat_map(|i| &choices[*i]);
+        let held = manager_locks(attempt.txn, targets, point)?;
+        locks::note_granted(attempt, &held);
+    }
     let mut mine = free.iter().peekable();
     let mut i = 0;
     rows.retain(|_| {
@@ -366,6 +382,23 @@ async fn lock_free_rows(
     attempt.durable_locks_mut().note_granted();
     let locked = free.iter().flat_map(|i| &choices[*i]);
     check_as_read(attempt.adapter, tables, locked, since)
+}
+
+/// Whether the log entry can take the manager's locks on its way, which saves a follower a round trip.
+/// The log locks a row by one key only, so it cannot stand for the locks on further keys.
+fn leader_chooses(
+    adapter: &Adapter,
+    tables: &[Table<'_>],
+    offered: usize,
+    point: &ReadPoint,
+) -> bool {
+    let has_one_key = |table: &Table<'_>| {
+        (point.state.shard(table.shard)).is_some_and(|shard| shard.key_spaces().len() <= 1)
+    };
+    locks::level(adapter).has(Feature::LeaderChoosesRows)
+        && !adapter.env().group().is_leader()
+        && offered <= OFFERED_ROWS_MAX
+        && tables.iter().all(has_one_key)
 }
 
 /// Locks the first `wanted` candidates that no writer has, and returns these.
@@ -438,18 +471,13 @@ fn manager_locks<'t>(
     Ok(locks)
 }
 
-async fn lock_choices(
-    attempt: &mut Attempt<'_>,
-    choices: Vec<Choice>,
-    otherwise: IfLocked,
-) -> Result<LockReply, SqlError> {
-    let request = LockRequest {
+fn lock_request(attempt: &Attempt<'_>, choices: Vec<Choice>, otherwise: IfLocked) -> LockRequest {
+    LockRequest {
         pid: attempt.key().pid,
         scope: LockScope::Transaction,
         choices,
         otherwise,
-    };
-    request_locks(attempt, request).await
+    }
 }
 
 fn holds_lock(attempt: &Attempt<'_>, view: &State, target: &LockTarget) -> bool {

@@ -114,7 +114,7 @@ fn remember_definitions(txn: &mut Transaction, exec: &SelectExec) {
 
 /// Whether the commit checks the reads of queries. A single SELECT commits nothing.
 pub(super) fn checks_reads(txn: &Transaction) -> bool {
-    !txn.status().is_read_committed()
+    txn.records_reads()
         && txn.may_write()
         && (!txn.status().is_single() || txn.current().is_writing())
 }

@@ -7,8 +7,8 @@
 //! Single statements, and plain INSERTs of a serializable block, send their row locks with the
 //! commit (`commit_locks`), and wait only if that is refused.
 
-use crate::transaction::legacy_locks;
 use crate::transaction::locks::{self, check_definitions, lock_or_retry, lock_relations};
+use crate::transaction::{legacy_locks, speculation};
 use catalog::Item;
 use catalog::item::keys_of;
 use catalog::lock_mode::RowLockMode;
@@ -19,6 +19,7 @@ use session::transaction::Transaction;
 use session::transaction::claims::{Claim, ClaimTarget, Writer};
 use session::transaction::failure::{Failure, LockRetry, WaitManner, WantedLocks};
 use session::transaction::reads::Read;
+use session::transaction::row_access::{CoveredBy, RowAccess};
 use state::command::CatalogOp;
 use state::lock::{Lock, LockMode, LockObject};
 use table_engine::shard::Shard;
@@ -139,8 +140,12 @@ pub async fn lock_before_writing(
     let locks: Vec<Lock> = all
         .filter_map(|(id, mode)| relation_lock(point, id, mode))
         .collect();
-    if !locks.is_empty() && catalog.level.has(Feature::TableLocks) {
-        Box::pin(lock_relations(attempt, point, locks)).await?;
+    let wanted = WantedLocks::from(locks);
+    if !wanted.locks.is_empty()
+        && catalog.level.has(Feature::TableLocks)
+        && !speculation::defer(attempt, &wanted, point)
+    {
+        Box::pin(lock_relations(attempt, point, wanted.locks)).await?;
     }
     Ok(())
 }
@@ -155,6 +160,10 @@ pub async fn lock_statement(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Res
         Writer::Block,
         locks::level(attempt.adapter),
     );
+    if speculation::defer(attempt, &wanted, point) {
+        attempt.settle_claims();
+        return Ok(());
+    }
     lock_or_retry(attempt, wanted).await?;
     let latest = attempt.adapter.env().storage().view();
     if latest.last_ts() > point.ts {
@@ -183,23 +192,24 @@ pub async fn lock_statement(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Res
 
 /// Locks the keys that a plain INSERT of a block refers to. If it left them to its commit, it could
 /// deadlock with a transaction that locks one of them later.
-pub async fn lock_references(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
+pub async fn lock_references(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<(), Failure> {
     if !locks::has_table_locks(attempt.adapter) {
         return Ok(());
     }
-    let is_reference = |claim: &&Claim| {
-        matches!(
-            claim.target,
-            ClaimTarget::Reference { .. } | ClaimTarget::KeylessReference
-        )
+    let latest = attempt.adapter.env().storage().view();
+    let is_reference = |claim: &&Claim| match &claim.target {
+        // Nobody else can lock a row that only this transaction has.
+        ClaimTarget::Reference { space, key, .. } => (latest.shard(claim.shard))
+            .is_none_or(|table| table.read(CoveredBy::Nothing).has_key(*space, key) != Ok(false)),
+        target => *target == ClaimTarget::KeylessReference,
     };
-    let wanted = attempt
-        .claims()
-        .iter()
-        .filter(is_reference)
-        .flat_map(|claim| claim.locks(Writer::Block))
-        .collect::<Vec<_>>();
-    Ok(locks::lock_and_wait(attempt, wanted.into()).await?)
+    let claims = attempt.claims().iter().filter(is_reference);
+    let wanted = Vec::from_iter(claims.flat_map(|claim| claim.locks(Writer::Block))).into();
+    drop(latest);
+    if !speculation::defer(attempt, &wanted, point) {
+        locks::lock_and_wait(attempt, wanted).await?;
+    }
+    Ok(())
 }
 
 /// Locks a whole table before it is truncated, which cannot be discarded. The truncation does not

@@ -220,11 +220,16 @@ async fn wait_for_trees(attempt: &mut Attempt<'_>, lacked_before: BTreeMap<Shard
     }
 }
 
+/// Whether the transaction's writes fit into the entry of its commit.
+pub(super) fn is_small(txn: &Transaction) -> bool {
+    txn.writes().bytes() <= CHUNK_BYTES && !txn.writes().has_loads()
+}
+
 /// Waits for the locks that the commit needs, or returns them if they can be sent with it.
 async fn lock_commit(attempt: &mut Attempt<'_>) -> Result<WantedLocks, Failure> {
     let (mut wanted, txn) = (commit_locks(attempt), &*attempt.txn);
     // A large commit is not sent optimistically, because a refusal would drop its chunks.
-    let is_small = txn.writes().bytes() <= CHUNK_BYTES && !txn.writes().has_loads();
+    let is_small = is_small(txn);
     let waits_in_log =
         !locks::has_table_locks(attempt.adapter) && !locked_by_others(attempt).is_empty();
     if is_small && !waits_in_log {

@@ -100,14 +100,32 @@ fn not_a_commit(error: SqlError) -> SqlError {
     .with_detail(last_attempt(&error).to_owned())
 }
 
+/// Enters locks that the manager has granted.
 pub(crate) async fn request_locks(
     attempt: &mut Attempt<'_>,
     request: LockRequest,
 ) -> Result<LockReply> {
+    request_with(attempt, request, None).await
+}
+
+/// As [`request_locks`], for rows with SKIP LOCKED for which the manager has not been asked. The leader
+/// chooses among them when it takes the locks that an entry names, and no other node accepts the entry.
+pub(crate) async fn offer_rows(
+    attempt: &mut Attempt<'_>,
+    request: LockRequest,
+) -> Result<LockReply> {
+    request_with(attempt, request, Some(Check::Locks(vec![]))).await
+}
+
+async fn request_with(
+    attempt: &mut Attempt<'_>,
+    request: LockRequest,
+    named_locks: Option<Check>,
+) -> Result<LockReply> {
     attempt.open_inbox();
     attempt.durable_locks_mut().begin_request(&request);
     let request = vec![CatalogOp::Lock(Box::new(request))];
-    let checks = Vec::from_iter(locks_held(attempt));
+    let checks = Vec::from_iter(named_locks.into_iter().chain(locks_held(attempt)));
     let ts = match change_locks(attempt, request, checks).await? {
         Outcome::Committed { ts } => ts,
         Outcome::NotLocked(why) => {

@@ -8,7 +8,8 @@
 
 use crate::transaction::conflict::table_name;
 use crate::transaction::durable_locks::refused;
-use crate::transaction::legacy_locks;
+use crate::transaction::{legacy_locks, speculation};
+use fault_injection::Bug;
 use node::env::locks as manager;
 use protocol::locks::{AcquireRequest, Acquisition, LockAnswer, LockCommand};
 use repr::error::Result;
@@ -72,22 +73,25 @@ pub(crate) async fn lock_or_retry(
     if wanted.locks.is_empty() {
         return Ok(false);
     }
-    let (me, pid) = (*attempt.context.session(), attempt.key().pid);
-    if manager::acquire_delegated(
-        attempt.adapter.env(),
-        me,
-        pid,
-        attempt.token_seq(),
-        &wanted.locks,
-    ) {
-        note_granted(attempt, &wanted.locks);
-    } else if try_choices(attempt, std::slice::from_ref(&wanted.locks), 1)
-        .await?
-        .is_empty()
+    if !take_delegated(attempt, &wanted.locks)
+        && try_choices(attempt, std::slice::from_ref(&wanted.locks), 1)
+            .await?
+            .is_empty()
     {
         return Err(Failure::Locking(LockRetry::Blocked(wanted)));
     }
     Ok(true)
+}
+
+/// Takes the locks if this node can grant them on the manager's behalf.
+pub(super) fn take_delegated(attempt: &mut Attempt<'_>, locks: &[Lock]) -> bool {
+    let (env, me) = (attempt.adapter.env(), *attempt.context.session());
+    let is_granted =
+        manager::acquire_delegated(env, me, attempt.key().pid, attempt.token_seq(), locks);
+    if is_granted {
+        note_granted(attempt, locks);
+    }
+    is_granted
 }
 
 /// Locks tables or sequences before a statement uses them. Returns whether any of the locks is new.
@@ -244,6 +248,9 @@ pub async fn wait(
     if locks.is_empty() {
         return Ok(());
     }
+    if speculation::has_deferred_locks(attempt) && !Bug::WaitsBeforeDeferredLocks.is_active() {
+        Box::pin(speculation::take_deferred_locks(attempt)).await?;
+    }
     step_aside(attempt);
     let _running = attempt.mark_running();
     let is_gate = |lock: &Lock| matches!(lock.object, LockObject::CommitGate { .. });
@@ -294,7 +301,7 @@ pub async fn wait(
     Ok(())
 }
 
-fn note_granted(attempt: &mut Attempt<'_>, locks: &[Lock]) {
+pub(crate) fn note_granted(attempt: &mut Attempt<'_>, locks: &[Lock]) {
     let savepoints = attempt.txn.savepoints().count();
     attempt.held_locks_mut().add(locks, savepoints);
 }

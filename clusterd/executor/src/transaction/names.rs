@@ -58,7 +58,7 @@ pub(super) fn mean_the_same(
 /// The conditions under which no swap has taken the transaction's objects away. Otherwise it could
 /// write to a table after a reader has seen that table, without the write, under its new name.
 pub(super) fn schema_checks(txn: &Transaction) -> Vec<Check> {
-    let checks_catalog = txn.depends_on_catalog();
+    let checks_catalog = txn.depends_on_catalog() || txn.snapshot().has_unconfirmed_catalog();
     let catalog = txn
         .snapshot()
         .read_point()

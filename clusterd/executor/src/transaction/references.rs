@@ -218,7 +218,7 @@ fn check_unchecked(
         }
         drop(keys);
         if let Some(key) = duplicate {
-            if !attempt.txn.status().is_read_committed() {
+            if attempt.txn.records_reads() {
                 attempt.txn.read(Read::Key {
                     shard: table.shard,
                     space: space as u32,
@@ -327,7 +327,7 @@ fn missing_parent(
     link: &Link<'_>,
     key: &Row,
 ) -> SqlError {
-    if !txn.status().is_read_committed() && !Bug::FailedReadsUnchecked.is_active() {
+    if txn.records_reads() && !Bug::FailedReadsUnchecked.is_active() {
         let (shard, space) = link.key_space();
         txn.read(Read::Key {
             shard,

@@ -6,7 +6,8 @@
 //!
 //! The lease stays at the first read point: foreign keys and large changes refer to earlier times.
 
-use super::names;
+use super::snapshot::shared_read_point;
+use super::{names, speculation};
 use catalog::item::keys_of;
 use catalog::{Catalog, Item};
 use fault_injection::Bug;
@@ -41,10 +42,20 @@ pub(crate) fn refresh(attempt: &mut Attempt<'_>, latest: ReadPoint) -> Result<()
     Ok(())
 }
 
-/// Called before each statement.
+/// Called before each statement. A block stays while a speculation has assumptions, because their
+/// validation checks its reads.
 pub async fn refresh_if_read_committed(attempt: &mut Attempt<'_>) -> Result<()> {
-    if attempt.txn.status().is_read_committed() {
-        let point = attempt.adapter.read_points().join().await?;
+    if attempt.txn.status().is_read_committed() && !speculation::needs_validation(attempt) {
+        let known = shared_read_point(attempt).or_else(|| speculation::assumed_state(attempt));
+        let point = match known {
+            Some(point) => point,
+            None => {
+                let point = attempt.adapter.read_points().join().await?;
+                let now = attempt.adapter.host().clock.now();
+                attempt.request_mut().note_confirmed(now);
+                point
+            }
+        };
         // After concurrent DDL or a failover the block may have to stay. Its commit decides.
         if let Err(RefreshError::Storage(error)) = move_to(attempt, point) {
             return Err(error);
@@ -57,6 +68,7 @@ fn move_to(attempt: &mut Attempt<'_>, mut new: ReadPoint) -> Result<(), RefreshE
     let txn = &mut *attempt.txn;
     depend_on_changed_names(txn, &attempt.context.database, &new);
     let Some(old) = txn.snapshot().read_point().filter(|old| old.ts < new.ts) else {
+        txn.snapshot_mut().confirm_with(&new);
         return Ok(());
     };
     if !txn.may_write() && !txn.status().is_read_committed() {

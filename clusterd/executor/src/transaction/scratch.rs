@@ -103,7 +103,7 @@ pub fn write_unlinked(
         };
         if let Err(error) = apply_to_scratch(attempt.context, attempt.txn, point, step) {
             // The client learns which keys are taken, and may go on from a savepoint.
-            if attempt.txn.savepoints().are_open() {
+            if attempt.txn.savepoints().are_open() || attempt.txn.current().is_speculative() {
                 attempt.txn.remember_keys(shard, &updates);
             }
             return Err(error);

@@ -1,23 +1,61 @@
 //! The snapshot at which a session plans and reads.
 
 use crate::transaction::refresh::refresh_if_read_committed;
+use crate::transaction::speculation;
 use fault_injection::Bug;
 use repr::error::Result;
 use repr::{Notice, SqlError, SqlState};
 use session::Attempt;
 use session::adapter::Adapter;
-use session::adapter::read_point::{ReadPoint, latest_state};
+use session::adapter::read_point::{ReadPoint, confirmed_state, latest_state};
 use session::context::Context;
 use session::messages::Messages;
 use session::rights::confirm_rights;
 use session::settings::StaleReads;
 use session::statement::access::needs_read_point;
+use session::statement::repeatability::is_query_or_write;
 use session::transaction::{Transaction, TransactionBlock};
+use std::sync::Arc;
 use std::time::Duration;
 use syntax::ast::Statement;
 
 /// How long a stale read waits for this node to apply the session's own last commit.
 const OWN_COMMITS_WITHIN: Duration = Duration::from_secs(2);
+
+/// As [`statement_read_point`], but an earlier confirmation of the same request is enough.
+pub async fn request_read_point(attempt: &mut Attempt<'_>) -> Result<ReadPoint> {
+    if attempt.txn.snapshot().read_point().is_none()
+        && !attempt.txn.current().is_in_round()
+        && let Some(point) = shared_read_point(attempt)
+    {
+        fix_read_point(attempt, point);
+    }
+    statement_read_point(attempt).await
+}
+
+/// This node's state, if a quorum has confirmed it since the request arrived.
+pub(super) fn shared_read_point(attempt: &Attempt<'_>) -> Option<ReadPoint> {
+    let now = || attempt.adapter.host().clock.now();
+    let point = (attempt.request().is_confirmed(now)).then(|| confirmed_state(attempt.adapter));
+    point.filter(|point| point.ts >= attempt.last_commit())
+}
+
+/// Resolves when this node has applied all that was acknowledged before the request. Returns false
+/// if it has no majority, and the session would rather read stale data than fail.
+pub(super) fn confirmation(attempt: &Attempt<'_>) -> impl Future<Output = Result<bool>> + use<> {
+    let (adapter, is_shared) = (
+        Arc::clone(attempt.adapter),
+        shared_read_point(attempt).is_some(),
+    );
+    let has_fallback = attempt.context.settings.stale_reads() == StaleReads::WithoutMajority;
+    async move {
+        match (is_shared, has_fallback) {
+            (true, _) => Ok(true),
+            (false, true) => Ok(adapter.read_points().join_unless_cut_off().await?.is_some()),
+            (false, false) => adapter.read_points().join().await.map(|_| true),
+        }
+    }
+}
 
 /// The transaction's read point, which the first statement requests.
 pub async fn statement_read_point(attempt: &mut Attempt<'_>) -> Result<ReadPoint> {
@@ -28,7 +66,7 @@ pub async fn statement_read_point(attempt: &mut Attempt<'_>) -> Result<ReadPoint
     let mut point = if attempt.txn.current().is_in_round() {
         attempt.adapter.read_points().join().await?
     } else {
-        new_point(attempt.adapter, attempt.context, attempt.messages).await?
+        noted_point(attempt).await?
     };
     if !point.is_confirmed() {
         own_commits(attempt).await?;
@@ -41,6 +79,16 @@ pub async fn statement_read_point(attempt: &mut Attempt<'_>) -> Result<ReadPoint
         };
     }
     fix_read_point(attempt, point.clone());
+    Ok(point)
+}
+
+/// A [`new_point`] whose confirmation the rest of the request can share.
+async fn noted_point(attempt: &mut Attempt<'_>) -> Result<ReadPoint> {
+    let point = new_point(attempt.adapter, attempt.context, attempt.messages).await?;
+    if point.is_confirmed() {
+        let now = attempt.adapter.host().clock.now();
+        attempt.request_mut().note_confirmed(now);
+    }
     Ok(point)
 }
 
@@ -112,7 +160,13 @@ pub(crate) async fn planning_point(
         None if !needs_read_point(statement) || Bug::PlansWithStaleCatalog.is_active() => {
             Ok(latest_state(attempt.adapter))
         }
-        None => barrier_point(attempt).await,
+        None => {
+            let may_assume = is_query_or_write(statement);
+            match may_assume.then(|| speculation::assumed_state(attempt)) {
+                Some(Some(point)) => Ok(point),
+                Some(None) | None => barrier_point(attempt).await,
+            }
+        }
     }
 }
 
@@ -122,9 +176,12 @@ pub async fn barrier_point(attempt: &mut Attempt<'_>) -> Result<ReadPoint> {
     match attempt.txn.snapshot().read_point() {
         Some(point) => Ok(point.clone()),
         None if attempt.txn.status().block() == TransactionBlock::Explicit => {
-            statement_read_point(attempt).await
+            request_read_point(attempt).await
         }
-        None => new_point(attempt.adapter, attempt.context, attempt.messages).await,
+        None => match shared_read_point(attempt) {
+            Some(point) => Ok(point),
+            None => noted_point(attempt).await,
+        },
     }
 }
 

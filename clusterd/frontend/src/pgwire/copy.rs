@@ -67,7 +67,8 @@ impl Connection {
     ) -> std::result::Result<Result<()>, CloseReason> {
         loop {
             // No idle timeout: the statement is running, even if the client is slow.
-            let Some(message) = self.next_message(None).await? else {
+            self.await_message(None).await?;
+            let Some(message) = self.take_message()? else {
                 return Err(CloseReason::Closed);
             };
             match message {

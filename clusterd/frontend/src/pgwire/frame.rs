@@ -121,6 +121,21 @@ pub fn next_message(
     input: &mut BytesMut,
     encoding: Encoding,
 ) -> Result<Option<Message>, ProtocolViolation> {
+    let Some(length) = complete_length(input)? else {
+        return Ok(None);
+    };
+    let kind = input[0];
+    if length == 4 {
+        input.advance(5);
+        return message(kind, Bytes::new(), encoding).map(Some);
+    }
+    let mut frame = input.split_to(1 + length);
+    frame.advance(5);
+    message(kind, frame.freeze(), encoding).map(Some)
+}
+
+/// The length of the next message, if all of it has arrived. Otherwise makes room for it.
+pub fn complete_length(input: &mut BytesMut) -> Result<Option<usize>, ProtocolViolation> {
     if input.len() < 5 {
         return Ok(None);
     }
@@ -147,13 +162,7 @@ pub fn next_message(
         input.reserve(1 + length - input.len());
         return Ok(None);
     }
-    if length == 4 {
-        input.advance(5);
-        return message(kind, Bytes::new(), encoding).map(Some);
-    }
-    let mut frame = input.split_to(1 + length);
-    frame.advance(5);
-    message(kind, frame.freeze(), encoding).map(Some)
+    Ok(Some(length))
 }
 
 fn message(kind: u8, body: Bytes, encoding: Encoding) -> Result<Message, ProtocolViolation> {

@@ -191,6 +191,16 @@ impl Writer {
         Ok(())
     }
 
+    /// The end of the messages so far. It is valid until the next flush.
+    pub fn position(&self) -> usize {
+        self.buffer.len()
+    }
+
+    /// Discards the messages after a [`Writer::position`].
+    pub fn truncate(&mut self, position: usize) {
+        self.buffer.truncate(position);
+    }
+
     /// Whether the buffer should be flushed before more is encoded (backpressure).
     pub fn is_full(&self) -> bool {
         self.buffer.len() >= FLUSH_BYTES

@@ -4,7 +4,7 @@
 use crate::run;
 use executor::prepare::{self, Sources};
 use executor::transaction::block::fail_transaction;
-use executor::transaction::snapshot::{known_point, statement_read_point};
+use executor::transaction::snapshot::{known_point, request_read_point};
 use repr::Datum;
 use repr::error::Result;
 use repr::{Row, RowArena, SqlType};
@@ -94,7 +94,7 @@ async fn plan_lifted(
     let Some([parsed]) = parsed.and_then(|parsed| <[Parsed; 1]>::try_from(parsed).ok()) else {
         return Ok(None);
     };
-    let point = statement_read_point(attempt).await?;
+    let point = request_read_point(attempt).await?;
     Ok(plan_shared(attempt, lifted, parsed, &point))
 }
 

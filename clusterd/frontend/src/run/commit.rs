@@ -99,6 +99,15 @@ pub(crate) async fn commit(session: &mut Session) -> Result<(), Failure> {
     })
 }
 
+/// Sends the commit of a block that has only read and written rows. Whatever fails, nothing runs
+/// again here.
+pub(super) async fn commit_once(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
+    attempt.txn.end_savepoints();
+    empty_temporary_tables(attempt)?;
+    settle_deferred(attempt)?;
+    send_transaction(attempt).await
+}
+
 async fn commit_without_effects(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
     if attempt.txn.reads().locking_count() > 0 {
         Box::pin(check_passed_changes(attempt)).await?;

@@ -2,6 +2,7 @@
 
 use crate::run;
 use crate::run::commit::commit_block;
+use crate::run::execute::Start;
 use crate::run::replay::remember_failure;
 use crate::run::rollback::{prepare_transaction, roll_back_to, rollback_block};
 use crate::run::statement::run_with_retries;
@@ -255,7 +256,7 @@ async fn execute_named(
     if session.txn().reads().has_catalog() {
         // The values are valid only at this read point. If the attempt fails, the EXECUTE
         // statement is retried, which evaluates them again.
-        let done = Box::pin(run::attempt(session, &prepared, &values, false)).await;
+        let done = Box::pin(run::attempt(session, &prepared, &values, Start::ReadPoint)).await;
         return done
             .inspect_err(|failure| remember_failure(&mut session.attempt(), &prepared, failure));
     }

@@ -17,8 +17,9 @@ mod variables;
 
 use crate::run;
 use crate::run::rollback::undo_subtransaction;
+use crate::run::speculation::{self, Next, Verdict};
 use executor::prepare::{parse_held, prepare_statement};
-use executor::transaction::block::fail_transaction;
+use executor::transaction::block::{begin_pipeline, fail_transaction};
 use executor::transaction::rejection::text_of;
 use executor::transaction::savepoint::{begin_subtransaction, end_subtransaction};
 use host::Instant;
@@ -28,9 +29,11 @@ use plans::StatementCache;
 use repr::error::{ErrorKind, Result};
 use repr::{Datum, Row, SqlError, SqlState, SqlType};
 use retry::RetryPermit;
+use session::request::speculation::Speculation;
 use session::statement::output::{Output, RowSet};
 use session::statement::params::Params;
 use session::statement::prepared::{Prepared, Source};
+use session::statement::repeatability::is_query_or_write;
 use session::transaction::{TransactionBlock as Transaction, controls_transaction};
 use session::{Session, limits};
 use std::pin::{Pin, pin};
@@ -73,7 +76,7 @@ impl Frame {
     }
 
     fn note_statement(&mut self, statement: &Statement) {
-        if !retry::is_repeatable(statement) {
+        if !is_query_or_write(statement) {
             self.retry = None;
         }
     }
@@ -104,22 +107,47 @@ pub(crate) fn run_do<'s>(session: &'s mut Session, block: &'s PlpgsqlBlock) -> R
         if session.txn().status().block() == Transaction::Auto {
             retry::run_alone(session, block, deadline).await?;
         } else {
-            run_outermost(session, block, &mut Frame::default(), deadline).await?;
+            run_outermost(session, block, None, deadline).await.0?;
         }
         Ok(Output::Complete("DO".to_owned()))
     })
 }
 
+/// Runs the block, again if its speculation fails. Outside of a transaction block it begins an implicit
+/// one, which may be committed already when this returns. Also returns whether the DO has kept `retry`.
 async fn run_outermost(
     session: &mut Session,
     block: &PlpgsqlBlock,
-    frame: &mut Frame,
+    retry: Option<RetryPermit>,
     deadline: Option<Instant>,
-) -> Result<()> {
+) -> (Result<()>, bool) {
     let _running = session.cancel().running_until(deadline);
-    match run_block(session, block, frame).await? {
-        Flow::Leave { .. } => Err(no_loop()),
-        Flow::Next | Flow::Return => Ok(()),
+    let next = if session.txn().status().is_single() {
+        Next::Commit
+    } else {
+        Next::Continue
+    };
+    let speculates = speculation::begin(session).await;
+    loop {
+        begin_pipeline(&mut session.attempt());
+        let mut frame = Frame {
+            retry: retry.clone(),
+            ..Frame::default()
+        };
+        let done = match run_block(session, block, &mut frame).await {
+            Ok(Flow::Leave { .. }) => Err(no_loop()),
+            done => done.map(drop),
+        };
+        let can_retry = frame.can_retry(session);
+        drop(frame);
+        if !speculates {
+            return (done, can_retry);
+        }
+        match speculation::conclude(session, done.as_ref().err(), next).await {
+            Verdict::Valid => return (done, can_retry),
+            Verdict::Again => {}
+            Verdict::Void(error) => return (Err(error), can_retry),
+        }
     }
 }
 
@@ -202,7 +230,10 @@ fn handler_for<'a>(
             error.kind(),
             ErrorKind::Unreachable | ErrorKind::ShuttingDown | ErrorKind::UnknownOutcome
         );
-    if error.fatal || is_conflict && frame.can_retry(session) {
+    // The conflict may be due to an assumption that is not validated yet.
+    let is_speculative =
+        (session.request().speculation()).is_some_and(Speculation::needs_validation);
+    if error.fatal || is_conflict && (is_speculative || frame.can_retry(session)) {
         return None;
     }
     let catches = |condition: &Condition| match condition {

@@ -2,6 +2,7 @@
 //! the module for its kind.
 
 use super::replay::remember_step;
+use super::unconfirmed::{self, Unconfirmed};
 use super::{copy, cursor, explain, write};
 use ddl::admin;
 use executor::prepare::authorize::AuthorizationPhase;
@@ -14,8 +15,10 @@ use executor::recency::wait_for_sources;
 use executor::transaction::durable_locks::check_locks;
 use executor::transaction::references::{set_constraints, settle_references};
 use executor::transaction::refresh::refresh_if_read_committed;
-use executor::transaction::snapshot::{local_read_point, statement_read_point};
+use executor::transaction::snapshot::{request_read_point, statement_read_point};
+use executor::transaction::speculation;
 use executor::transaction::unapplied::{apply_inserts, only_inserts};
+use fault_injection::Bug;
 use planner::Plan;
 use planner::plans::{CopyToSource, DdlPlan, DeclareSource, QueryPlan, WritePlan};
 use repr::SqlError;
@@ -23,35 +26,68 @@ use repr::error::Result;
 use session::Attempt;
 use session::adapter::fair::ContentionKey;
 use session::adapter::read_point::ReadPoint;
-use session::rights::{check_still_allowed, rights_check};
+use session::rights::check_still_allowed;
 use session::statement::compiled::Compiled;
 use session::statement::output::{self, Output};
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
+use session::statement::repeatability::Repeatability;
 use session::transaction::failure::Failure;
 use session::transaction::reads::Read;
 use std::borrow::Cow;
 use std::sync::Arc;
 
+/// The state on which a single statement runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Start {
+    ReadPoint,
+    /// See [`unconfirmed`].
+    Unconfirmed,
+}
+
 pub(super) async fn execute(
     attempt: &mut Attempt<'_>,
     prepared: &Arc<Prepared>,
     params: &Params,
-    blind: bool,
+    start: Start,
 ) -> Result<Output, Failure> {
+    let is_speculating = attempt.request().has_speculation();
+    if is_speculating {
+        let skips_read_point = start == Start::Unconfirmed && params.names.is_empty();
+        Box::pin(speculation::admit(attempt, prepared, skips_read_point)).await?;
+        if !params.names.is_empty() {
+            Box::pin(speculation::validate(attempt)).await?;
+        }
+    }
     if !attempt.running().is_retry() {
         refresh_if_read_committed(attempt).await?;
     }
-    let mut point = if blind {
-        local_read_point(attempt)
-    } else {
-        statement_read_point(attempt).await?
-    };
-    if attempt.context.settings.real_time_recency() && !blind {
+    let skips = start == Start::Unconfirmed && attempt.txn.snapshot().read_point().is_none();
+    let unconfirmed = skips.then(|| Unconfirmed::begin(attempt, prepared));
+    let unconfirmed = unconfirmed.transpose()?;
+    let mut point = request_read_point(attempt).await?;
+    if attempt.context.settings.real_time_recency() && !skips {
         point = Box::pin(recent_point(attempt, prepared, point)).await?;
     }
     check_locks(attempt, &point.state)?;
-    let current = current_plan(attempt, prepared, &point)?;
+    let mut current = current_plan(attempt, prepared, &point)?;
+    // For another catalog, the statement may call other functions or read other relations.
+    if is_speculating
+        && !Arc::ptr_eq(&current, prepared)
+        && Repeatability::of(&current) > Repeatability::of(prepared)
+    {
+        Box::pin(speculation::admit(attempt, &current, false)).await?;
+        point = request_read_point(attempt).await?;
+        current = current_plan(attempt, prepared, &point)?;
+    }
+    let is_in_unconfirmed_round = attempt.txn.current().is_in_round() && !point.is_confirmed();
+    let needs_check = is_in_unconfirmed_round || skips && !Arc::ptr_eq(&current, prepared);
+    if needs_check && !unconfirmed::is_checked(attempt, &current) {
+        return Err(Failure::Unconfirmed);
+    }
+    if is_in_unconfirmed_round {
+        attempt.txn.current_mut().set_speculative(true);
+    }
     if !only_inserts(&current) {
         apply_inserts(attempt, &point)?;
     }
@@ -119,16 +155,7 @@ pub(super) async fn execute(
                     output => output?,
                 }
             }
-            Compiled::Dml(dml) => {
-                let output = write::run_write(attempt, authorized, params, &point).await?;
-                // No commit checks what it has read, or whether the role may still insert.
-                let needs_commit =
-                    dml.conflict.is_some() || rights_check(attempt.context, attempt.txn).is_some();
-                if blind && needs_commit && !attempt.txn.has_effects() {
-                    return Err(Failure::Unconfirmed);
-                }
-                output
-            }
+            Compiled::Dml(_) => write::run_write(attempt, authorized, params, &point).await?,
             Compiled::With(_) => {
                 Box::pin(write::run_write(attempt, authorized, params, &point)).await?
             }
@@ -148,6 +175,14 @@ pub(super) async fn execute(
         }
     })?;
 
+    if let Some(unconfirmed) = unconfirmed {
+        // No commit would check what the statement has read.
+        let commits = attempt.txn.has_effects() || attempt.txn.current().is_in_round();
+        if !commits && !Bug::UnconfirmedAnswerSent.is_active() {
+            return Err(Failure::Unconfirmed);
+        }
+        unconfirmed.end(attempt);
+    }
     if !matches!(current.compiled, Compiled::Plan(_)) && !attempt.txn.current().is_in_round() {
         // A statement that never awaits has not noticed a cancellation or timeout. It can still
         // be ended: nothing is committed yet.
@@ -159,7 +194,7 @@ pub(super) async fn execute(
         attempt.txn.read_catalog_if(rows.names.is_some());
     }
     if attempt.txn.status().is_block() {
-        attempt.keep();
+        speculation::keep_attempt(attempt);
         remember_step(attempt, &current, params, &point, &output, notices);
         let has_waited_for_tables = matches!(current.compiled.plan(), Some(Plan::Ddl(_)))
             && attempt.held_locks().are_newer();

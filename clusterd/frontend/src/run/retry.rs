@@ -10,6 +10,7 @@ use executor::transaction::conflict;
 use executor::transaction::durable_locks::wait_in_log;
 use executor::transaction::locks::{self, close_gates, step_aside};
 use executor::transaction::priority::take_priority;
+use executor::transaction::speculation;
 use fault_injection::Bug;
 use repr::ShardId;
 use repr::error::Result;
@@ -81,6 +82,11 @@ async fn prepare(attempt: &mut Attempt<'_>, retry: Retry) -> Result<Option<Queue
     // The commit at the end of a pipeline does not run under a guard.
     if attempt.cancel.is_running() {
         attempt.cancel.check()?;
+    }
+    attempt.request_mut().forget_confirmation();
+    if attempt.txn.status().is_single() {
+        // The statement may share its next commit with others, which cannot validate for it.
+        speculation::end(attempt).await?;
     }
     // A wait for a lock is no conflict.
     if !matches!(retry, Retry::Locking(_)) {

@@ -1,14 +1,19 @@
 //! Runs a statement as a part of a round. [`session::transaction::round`] explains rounds.
 
 use crate::run;
+use crate::run::execute::Start;
+use crate::run::unconfirmed;
 use executor::dml::large::scans_large_table;
+use fault_injection::Bug;
 use host::BoxFuture;
 use node::outcome::unknown_outcome;
 use repr::error::Result;
 use session::Attempt;
 use session::Session;
 use session::adapter::fair::QueueWaitOutcome;
+use session::adapter::read_point::ReadPoint;
 use session::settings::StaleReads;
+use session::statement::cost::is_quick;
 use session::statement::output::Output;
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
@@ -53,13 +58,27 @@ async fn take_part(
     let of = round.turn.of();
     round.statements += 1;
     let shared = round.statements > 1 || round.turn.has_next();
+    // The grant of the turn has brought this node the commits of the previous round.
+    let attempt = session.attempt();
+    let skips_read_point = round.statements == 1
+        && !attempt.adapter.env().group().leads_alone()
+        && attempt.adapter.env().hears_leader()
+        && !attempt.context.settings.real_time_recency()
+        && is_quick(&prepared.compiled)
+        && unconfirmed::is_checked(&attempt, prepared);
+    drop(attempt);
+    let start = if skips_read_point {
+        Start::Unconfirmed
+    } else {
+        Start::ReadPoint
+    };
     let empty = Transaction::new(TransactionBlock::Auto, false);
     *session.txn_mut() = std::mem::replace(&mut round.txn, empty);
     session
         .txn_mut()
         .current_mut()
         .set_queued(Queued::InRound { shared });
-    let done = run::attempt(session, prepared, params, false).await;
+    let done = run::attempt(session, prepared, params, start).await;
     let mut fate = round.fate.subscribe();
     // From here on other sessions may commit its writes, so it can no longer be cancelled.
     let committing = session.cancel().commit();
@@ -110,7 +129,7 @@ async fn commit_round(session: &mut Session, round: Box<Round>) {
             .await
             .map(|()| session.last_commit())
     } else {
-        Ok(read_at)
+        confirm(session).await.map(|()| read_at)
     };
     if statements > 1 {
         turn.linger();
@@ -124,11 +143,29 @@ async fn commit_round(session: &mut Session, round: Box<Round>) {
             RoundStatus::Failed(error)
         }
         Err(
-            Failure::Rejected(_) | Failure::Sql(_) | Failure::LeavesRound(_) | Failure::Locking(_),
+            Failure::Rejected(_)
+            | Failure::Sql(_)
+            | Failure::LeavesRound(_)
+            | Failure::Locking(_)
+            | Failure::CatalogMoved,
         ) => RoundStatus::Refused,
         Err(Failure::Conflict(lost)) => RoundStatus::Conflict(lost.table),
         Err(_) => RoundStatus::Conflict(None),
     });
     // A round without effects has not been committed, which would have reset the transaction.
     drop(take_transaction(session));
+}
+
+/// Checks the reads of a round that has had no read point, and has nothing to commit.
+async fn confirm(session: &Session) -> Result<(), Failure> {
+    let own = session.txn().snapshot().read_point();
+    if own.is_none_or(ReadPoint::is_confirmed) || Bug::UnconfirmedAnswerSent.is_active() {
+        return Ok(());
+    }
+    let point = session.adapter().read_points().join().await?;
+    let checks = session.txn().checks();
+    if checks.iter().any(|check| point.state.check(check).is_err()) {
+        return Err(Failure::Unconfirmed);
+    }
+    Ok(())
 }

@@ -4,11 +4,15 @@
 //! after a conflict, because its client has seen no result of it.
 
 use crate::run;
+use crate::run::execute::Start;
 use crate::run::replay::remember_failure;
 use crate::run::retry::{self, QUEUED_RETRIES_MAX, RETRIES_MAX, Retry, Retryable};
 use crate::run::round::{attempt_in_round, joins_rounds};
+use crate::run::unconfirmed;
 use executor::sequence::forget_overtaken_numbers;
 use executor::transaction::priority;
+use executor::transaction::speculation::{self, has_own_commit};
+use fault_injection::Bug;
 use host::Instant;
 use repr::ShardId;
 use repr::error::Result;
@@ -31,9 +35,10 @@ const CONFLICTS_MAX: u32 = 2;
 struct Statement<'a> {
     prepared: Arc<Prepared>,
     params: &'a Params,
-    /// A blind insert is first planned with this node's catalog, which may be outdated. After any
-    /// failure it is retried at a regular read point.
-    is_blind: bool,
+    /// After a failure, a statement runs at a read point, unless it joins a round.
+    start: Start,
+    /// Whether the statement has turned out to need a read point, which a round may not have.
+    needs_read_point: bool,
     /// Whether an attempt has failed because this node's state was too old.
     is_behind: bool,
     /// Whether the next attempt has a turn or a gate, and need not queue again.
@@ -57,10 +62,19 @@ pub(crate) async fn run_with_retries(
     params: &Params,
 ) -> Result<Output> {
     session.begin_statement();
+    let attempt = session.attempt();
+    let skips_read_point = attempt.txn.status().is_single()
+        && unconfirmed::suits(&attempt, &prepared, params)
+        && attempt.txn.snapshot().read_point().is_none()
+        && (prepared.is_blind_insert() || Box::pin(has_own_commit(&attempt)).await);
+    drop(attempt);
     let statement = Statement {
-        is_blind: session.txn().status().is_single()
-            && prepared.is_blind_insert()
-            && params.names.is_empty(),
+        start: if skips_read_point {
+            Start::Unconfirmed
+        } else {
+            Start::ReadPoint
+        },
+        needs_read_point: false,
         prepared,
         params,
         is_behind: false,
@@ -107,15 +121,21 @@ impl Retryable for Statement<'_> {
             )
         };
         self.began = round.is_none().then(began);
+        let is_single = attempt.txn.status().is_single();
         drop(attempt);
-        match round {
+        let done = match round {
             Some(place) => {
                 // The turn belongs to the round, and ends with it.
                 self.has_priority = false;
                 attempt_in_round(session, &self.prepared, self.params, place).await
             }
-            None => run::attempt(session, &self.prepared, self.params, self.is_blind).await,
+            None => run::attempt(session, &self.prepared, self.params, self.start).await,
+        };
+        if is_single && matches!(done, Ok(_) | Err(Failure::Final(_))) {
+            // The commit has validated the messages before the statement, and cannot be repeated.
+            speculation::close(&mut session.attempt());
         }
+        done
     }
 
     fn discard(&mut self, session: &mut Session, failure: Failure) -> Result<Retry> {
@@ -144,7 +164,7 @@ impl Retryable for Statement<'_> {
             }
             Compiled::Dml(_) | Compiled::With(_) | Compiled::Select(_) | Compiled::Plan(_) => true,
         };
-        self.is_blind = false;
+        self.start = Start::ReadPoint;
         if is_single {
             // The snapshot would keep old rows in memory for as long as the session waits.
             session.attempt().reset_transaction(TransactionBlock::Auto);
@@ -155,10 +175,18 @@ impl Retryable for Statement<'_> {
 
 impl Statement<'_> {
     fn after_rejection(&mut self, attempt: &mut Attempt<'_>, failure: Failure) -> Result<Retry> {
-        let joins_round = || joins_rounds(attempt, &self.prepared, self.params);
+        let is_unconfirmed = self.start == Start::Unconfirmed;
+        if is_unconfirmed && matches!(failure, Failure::Conflict(_) | Failure::CatalogMoved) {
+            attempt.request_mut().note_lost();
+        }
+        self.needs_read_point |= matches!(failure, Failure::Unconfirmed) && !is_unconfirmed;
+        let joins_round =
+            || !self.needs_read_point && joins_rounds(attempt, &self.prepared, self.params);
         let retry = match failure {
             Failure::Final(error) | Failure::Rejected(error) => return Err(error),
-            Failure::Sql(error) if !self.is_blind => return Err(error),
+            Failure::Sql(error) if !is_unconfirmed || Bug::UnconfirmedAnswerSent.is_active() => {
+                return Err(error);
+            }
             Failure::Conflict(lost) => {
                 self.conflicts += 1;
                 let took = self.began.map(|(at, waited)| {

@@ -10,6 +10,7 @@ use planner::statement::SequenceCalls;
 use repr::{SqlError, SqlState};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
+use session::context::Context;
 use session::statement::compiled::{Compiled, DmlKind};
 use session::statement::output::Output;
 use session::statement::params::Params;
@@ -62,12 +63,8 @@ pub(super) async fn run_write(
     let txn = &mut *attempt.txn;
     if txn.status().is_single() {
         txn.current_mut().allow_retry();
-        // Small writes finish quickly and can share a commit, so they need no locks of their own.
-        // An INSERT with a query may be long, and at this level must not lose to other writers.
-        let locks_rows = attempt.context.settings.read_committed()
-            && txn.current().queued() == Queued::No
-            && (!compiled.is_small_write() || is_plain_insert(compiled))
-            && !compiled.is_blind_insert();
+        let locks_rows =
+            locks_rows(attempt.context, compiled) && txn.current().queued() == Queued::No;
         txn.status_mut().set_read_committed(locks_rows);
     }
     if txn.status().is_read_committed() || txn.status().is_block() && !is_plain_insert(compiled) {
@@ -82,6 +79,15 @@ pub(super) async fn run_write(
     }
 
     done
+}
+
+/// Whether a single statement locks its rows instead of having its reads checked.
+pub(super) fn locks_rows(context: &Context, compiled: &Compiled) -> bool {
+    // Small writes finish quickly and can share a commit, so they need no locks of their own.
+    // An INSERT with a query may be long, and at this level must not lose to other writers.
+    context.settings.read_committed()
+        && (!compiled.is_small_write() || is_plain_insert(compiled))
+        && !compiled.is_blind_insert()
 }
 
 async fn write_and_lock(
@@ -103,7 +109,7 @@ async fn write_and_lock(
         Box::pin(lock_statement(attempt, point)).await?;
     } else if let Compiled::Dml(dml) = compiled {
         if attempt.txn.status().is_block() && dml.links {
-            Box::pin(lock_references(attempt)).await?;
+            Box::pin(lock_references(attempt, point)).await?;
         } else if attempt.txn.status().is_single()
             && !attempt.txn.has_effects()
             && !attempt.txn.current().is_in_round()
@@ -116,6 +122,6 @@ async fn write_and_lock(
     Ok(output)
 }
 
-fn is_plain_insert(compiled: &Compiled) -> bool {
+pub(super) fn is_plain_insert(compiled: &Compiled) -> bool {
     matches!(compiled, Compiled::Dml(dml) if dml.kind == DmlKind::Insert && dml.conflict.is_none())
 }

@@ -181,6 +181,13 @@ impl Env {
         self.abandoned.load(Ordering::Relaxed)
     }
 
+    /// Whether this node has a leader, as far as it knows. A hint, for deciding whether a request is
+    /// likely to be answered.
+    pub fn hears_leader(&self) -> bool {
+        let is_heard = |leader| leader != self.node() || self.group.has_quorum();
+        !self.is_lost() && self.leader().is_some_and(is_heard)
+    }
+
     /// Time without answers from a majority after which this node counts as cut off. One election
     /// time-out is enough if the last request found no leader.
     fn silence_max(&self) -> Duration {

@@ -8,9 +8,10 @@
 //! Locks on which clients rely are also in the log, and the manager follows the log for them.
 //!
 //! Two kinds of locks need no round trip. A commit names its locks, and the leader holds them while
-//! the commit is in flight (`CommitLocks`). A gateway grants writers' locks on relations itself
+//! the commit is in flight (`commits`). A gateway grants writers' locks on relations itself
 //! (`delegated`).
 
+mod commits;
 mod delegated;
 mod granted;
 mod manager;
@@ -19,6 +20,7 @@ mod queue;
 mod stream;
 mod table;
 
+pub(super) use commits::CommitLocks;
 pub use metrics::LockMetrics;
 
 use crate::env::Env;
@@ -39,9 +41,7 @@ use protocol::{Kind, Lane};
 use repr::NodeId;
 use repr::{Feature, Level};
 use state::NodeStatus;
-use state::command::{CatalogOp, Check, Token};
-use state::lock::{Lock, LockObject, Unlock};
-use state::{Outcome, Txn};
+use state::lock::Lock;
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
 use std::sync::{Arc, Weak};
@@ -96,11 +96,6 @@ pub fn acquire(
         let (leader, term) = (env.leader()?, env.term());
         // A lone voter has no successor.
         let kept = (!env.group.is_readable_alone()).then(|| request.clone());
-        // The holder of a turn asks for a read point next, which waits for the same commits.
-        let is_turn = request
-            .wanted
-            .locks()
-            .all(|lock| matches!(lock.object, LockObject::Turn { .. }));
         let (answer, index) = if leader == env.node() {
             let (reply, answer) = oneshot::channel();
             with_manager(env, |manager| {
@@ -150,7 +145,7 @@ pub fn acquire(
                 return None;
             }
         }
-        if let Some(index) = index.filter(|_| !is_turn) {
+        if let Some(index) = index {
             env.applied_in_time(index).await?.ok()?;
         }
         Some(answer)
@@ -392,71 +387,6 @@ async fn follow_log(env: Weak<Env>, waits_for_log: Arc<Notify>) {
             waits_for_log.notified().await;
         } else if applied.changed().await.is_err() {
             return;
-        }
-    }
-}
-
-/// The locks of the transactions of one log entry, while it is in flight. When it is dropped, the
-/// next writers get them, without waiting for a message from the gateways.
-pub(super) struct CommitLocks<'a> {
-    env: &'a Env,
-    commits: Vec<CommitInFlight>,
-}
-
-struct CommitInFlight {
-    token: Token,
-    /// The locks that were taken for the commit.
-    locks: Vec<Lock>,
-    /// Whether the session's other locks end with the commit.
-    ends: bool,
-}
-
-impl<'a> CommitLocks<'a> {
-    /// If this node leads, takes the locks that the transactions name: see [`Check::Locks`].
-    pub fn take(env: &'a Env, txns: &mut [Txn]) -> CommitLocks<'a> {
-        let commits = with_manager(env, |manager| {
-            let admit = |txn: &mut Txn| {
-                let mut locks = vec![];
-                if let Some(Check::Locks(named)) = txn.checks.first_mut()
-                    && manager.begin_commit(txn.token.session, named)
-                {
-                    locks = std::mem::take(named);
-                    txn.checks.remove(0);
-                }
-                let ends = |op: &CatalogOp| {
-                    op.changes_catalog() || matches!(op, CatalogOp::Unlock(Unlock::Transaction))
-                };
-                CommitInFlight {
-                    token: txn.token,
-                    locks,
-                    ends: !txn.writes.is_empty()
-                        || txn.staged > 0
-                        || txn.loads().next().is_some()
-                        || txn.catalog_ops.iter().any(ends),
-                }
-            };
-            txns.iter_mut().map(admit).collect()
-        });
-        CommitLocks {
-            env,
-            commits: commits.unwrap_or_default(),
-        }
-    }
-
-    pub fn finish(mut self, outcomes: &[Outcome]) {
-        for (commit, outcome) in self.commits.iter_mut().zip(outcomes) {
-            commit.ends &= matches!(outcome, Outcome::Committed { .. });
-        }
-    }
-}
-
-impl Drop for CommitLocks<'_> {
-    fn drop(&mut self) {
-        if let Some(manager) = &mut *self.env.locks.manager.lock() {
-            manager.follow_log();
-            for CommitInFlight { token, locks, ends } in &self.commits {
-                manager.finish_commit(token.session, token.seq, locks, *ends);
-            }
         }
     }
 }

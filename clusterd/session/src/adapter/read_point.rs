@@ -50,6 +50,20 @@ impl ReadPoint {
     pub fn is_confirmed(&self) -> bool {
         self.is_confirmed
     }
+
+    pub(crate) fn confirm_with(&mut self, other: &ReadPoint) {
+        self.is_confirmed |= other.is_confirmed && other.ts <= self.ts;
+    }
+}
+
+/// A read point that has been requested.
+pub struct PendingReadPoint(oneshot::Receiver<Result<ReadPoint>>);
+
+impl PendingReadPoint {
+    /// The read point, if it has arrived.
+    pub fn arrived(mut self) -> Option<ReadPoint> {
+        self.0.try_recv().ok()?.ok()
+    }
 }
 
 type Waiter = oneshot::Sender<Result<ReadPoint>>;
@@ -95,21 +109,25 @@ impl ReadPoints {
             self.round_seconds.observe(0.0);
             return Ok(ReadPoint::latest(&self.env, true));
         }
+        let answer = self.request()?.0.await;
+        answer.unwrap_or_else(|_| Err(SqlError::shutdown()))
+    }
+
+    /// Joins the next round without waiting for it.
+    pub fn request(&self) -> Result<PendingReadPoint> {
         let (sender, receiver) = oneshot::channel();
-        {
-            let mut waiting = self.waiting.lock();
-            if waiting.len() >= WAITING_MAX {
-                return Err(SqlError::new(
-                    SqlState::TOO_MANY_CONNECTIONS,
-                    "too many statements wait for a read point",
-                ));
-            }
-            waiting.push(sender);
-            if waiting.len() == 1 {
-                self.arrived.notify_one();
-            }
+        let mut waiting = self.waiting.lock();
+        if waiting.len() >= WAITING_MAX {
+            return Err(SqlError::new(
+                SqlState::TOO_MANY_CONNECTIONS,
+                "too many statements wait for a read point",
+            ));
         }
-        receiver.await.unwrap_or_else(|_| Err(SqlError::shutdown()))
+        waiting.push(sender);
+        if waiting.len() == 1 {
+            self.arrived.notify_one();
+        }
+        Ok(PendingReadPoint(receiver))
     }
 
     /// Like [`ReadPoints::join`], but `None` during an [`Outage`].
@@ -202,4 +220,9 @@ struct StaleReadPoint(Mutex<Option<(u64, ReadPoint)>>);
 
 pub fn latest_state(adapter: &Adapter) -> ReadPoint {
     ReadPoint::latest(adapter.env(), false)
+}
+
+/// This node's latest state, for a statement that has had its confirmation.
+pub fn confirmed_state(adapter: &Adapter) -> ReadPoint {
+    ReadPoint::latest(adapter.env(), true)
 }

@@ -109,7 +109,7 @@ impl HeldLocks {
         on(lock.object, lock.mode).or_else(on_table)
     }
 
-    fn holds(&self, lock: &Lock) -> bool {
+    pub fn holds(&self, lock: &Lock) -> bool {
         self.modes
             .get(&lock.object)
             .is_some_and(|modes| modes.contains(lock.mode))

@@ -1,6 +1,8 @@
 //! Estimates how long a query takes on this node. `block_in_place` costs more than most INSERTs, so
 //! only queries that may delay the other tasks of the thread run in it.
 
+use crate::statement::compiled::Compiled;
+use optimizer::optimize::SelectPath;
 use plan::ScalarExpr;
 
 /// Up to this many constant rows are evaluated without `block_in_place`.
@@ -35,6 +37,15 @@ pub fn is_small(mir: &plan::Mir) -> bool {
         | plan::Mir::Window { .. } => bounded = false,
     });
     bounded && rows <= SMALL_ROWS
+}
+
+/// Whether a write computes few rows from its parameters, or from those that it finds by their keys.
+pub fn is_quick(compiled: &Compiled) -> bool {
+    compiled.exec().is_some_and(|exec| match &exec.path {
+        SelectPath::Constant { .. } | SelectPath::Lookup { .. } => true,
+        SelectPath::Batch { mir, .. } => is_small(mir),
+        SelectPath::Peek { .. } | SelectPath::Dataflow { .. } => false,
+    })
 }
 
 /// Whether the plan has calls with constant arguments that may take long. They are evaluated by the

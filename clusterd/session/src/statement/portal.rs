@@ -55,6 +55,10 @@ impl Portals {
         }
     }
 
+    pub fn has_named(&self) -> bool {
+        !self.named.is_empty()
+    }
+
     pub fn count(&self) -> usize {
         self.named.len() + usize::from(self.unnamed.is_some())
     }

@@ -251,6 +251,10 @@ impl Statements {
         })
     }
 
+    pub fn find(&self, name: &str) -> Option<&Arc<Prepared>> {
+        self.by_name.get(name)
+    }
+
     /// Adds a statement, or replaces the one of this name.
     pub fn set(&mut self, name: String, prepared: Arc<Prepared>) {
         self.by_name.insert(name, prepared);

@@ -6,7 +6,7 @@
 use crate::adapter::read_point::ReadPoint;
 use crate::transaction::Transaction;
 use crate::transaction::claims::Claim;
-use crate::transaction::reads::ReadScope;
+use crate::transaction::reads::{ReadScope, UncheckedRead};
 use crate::transaction::writes::WritesMark;
 use state::State;
 use state::command::Check;
@@ -70,6 +70,10 @@ impl Transaction {
     pub(crate) fn keep_attempt(&mut self, start: AttemptStart) {
         let reads = self.reads.close_scope(start.reads);
         self.reads.add(reads);
+    }
+
+    pub(crate) fn keep_attempt_without_rows(&mut self, start: AttemptStart, why: UncheckedRead) {
+        self.reads.close_without_rows(start.reads, why);
     }
 
     pub(crate) fn discard_attempt(&mut self, start: AttemptStart) {

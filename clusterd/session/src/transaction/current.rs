@@ -13,6 +13,7 @@ pub struct CurrentStatement {
     /// Whether this is a single statement that runs again if its commit is refused.
     is_retried: bool,
     is_behind: bool,
+    is_speculative: bool,
     queued: Queued,
     /// See [`planner::statement::is_session_relation`].
     computed_rows: BTreeMap<GlobalId, Arc<Vec<(Row, Diff)>>>,
@@ -51,6 +52,16 @@ impl CurrentStatement {
     /// Notes that the statement runs again if its commit is refused.
     pub fn allow_retry(&mut self) {
         self.is_retried = true;
+    }
+
+    /// Whether the statement's answer has to be validated. Then its reads are recorded at every
+    /// isolation level, and also those behind an error that ends the transaction.
+    pub fn is_speculative(&self) -> bool {
+        self.is_speculative
+    }
+
+    pub fn set_speculative(&mut self, is_speculative: bool) {
+        self.is_speculative = is_speculative;
     }
 
     pub fn queued(&self) -> Queued {

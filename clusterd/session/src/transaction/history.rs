@@ -169,6 +169,11 @@ impl Steps {
         }
     }
 
+    /// Forgets statements whose answers the client has not seen.
+    pub(super) fn truncate(&mut self, count: usize) {
+        self.steps.truncate(count);
+    }
+
     /// From now on, the block commits only if the catalog is unchanged.
     pub fn give_up(&mut self) {
         self.steps.clear();

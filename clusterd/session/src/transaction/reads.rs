@@ -74,6 +74,8 @@ pub enum UncheckedRead {
     EnforcedConstraint,
     /// The view's dataflow checks its UNIQUE index for later writes.
     UniqueIndexOfView,
+    /// The level checks no reads. They were recorded for the validation of a speculation.
+    ReadCommitted,
 }
 
 /// All reads of a transaction.

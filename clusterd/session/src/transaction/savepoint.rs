@@ -23,10 +23,10 @@
 //! answers were true at its read point.
 
 use crate::settings::SavedSettings;
-use crate::transaction::reads::Read;
+use crate::transaction::reads::{Read, ReadScope};
 use crate::transaction::references::Modes;
 use crate::transaction::sequences::OwnSequences;
-use crate::transaction::{ShardWrites, Transaction, TransactionBlock, WritesByShard};
+use crate::transaction::{ShardWrites, Snapshot, Transaction, TransactionBlock, WritesByShard};
 use repr::error::Result;
 use repr::{Diff, GlobalId, Row, ShardId, SqlError, SqlState};
 use state::State;
@@ -77,6 +77,15 @@ struct Savepoint {
     notifications: (usize, usize),
     /// Approximate memory of this savepoint and all older ones.
     bytes: usize,
+}
+
+/// The parts of a block that a rollback to a savepoint keeps, because the client knows of them. The
+/// client has seen nothing of a speculation that fails, so they are taken back as well.
+pub struct BlockMark {
+    savepoint: u64,
+    reads: ReadScope,
+    has_read_point: bool,
+    were_rolled_back: bool,
 }
 
 /// The catalog and the tables as a transaction sees them between two of its statements.
@@ -251,6 +260,48 @@ impl Transaction {
         }
     }
 
+    /// Marks the state of the block at the savepoint that it has just set.
+    pub fn mark(&mut self) -> BlockMark {
+        BlockMark {
+            savepoint: self.savepoints.count,
+            reads: self.reads.open_scope(),
+            has_read_point: self.snapshot.read_point().is_some(),
+            were_rolled_back: self.savepoints.were_rolled_back,
+        }
+    }
+
+    /// Whether the savepoint of the mark can be released without any other.
+    pub fn is_newest(&self, mark: &BlockMark) -> bool {
+        self.savepoints.newest() == Some(mark.savepoint)
+    }
+
+    fn position_of(&self, mark: &BlockMark) -> usize {
+        (self.savepoints.open).partition_point(|open| open.number < mark.savepoint)
+    }
+
+    /// Releases the savepoint of the mark, and keeps all that was done since.
+    pub fn keep_since(&mut self, mark: BlockMark) {
+        self.release(self.position_of(&mark));
+        let reads = self.reads.close_scope(mark.reads);
+        self.reads.add(reads);
+        self.shrink();
+    }
+
+    /// Completes a rollback to the savepoint of the mark, and releases it.
+    pub fn forget_since(&mut self, mark: BlockMark) {
+        let at = self.position_of(&mark);
+        let savepoint = &self.savepoints.open[at];
+        self.references.forget_uses(savepoint.key_uses);
+        self.catalog_changes.history_mut().truncate(savepoint.steps);
+        self.release(at);
+        drop(self.reads.close_scope(mark.reads));
+        self.savepoints.were_rolled_back = mark.were_rolled_back;
+        if !mark.has_read_point {
+            self.snapshot = Snapshot::default();
+            self.status.set_read_committed(false);
+        }
+    }
+
     /// Ends all savepoints at COMMIT.
     pub fn end_savepoints(&mut self) {
         self.release(0);
@@ -323,9 +374,7 @@ impl Transaction {
     /// As [`Transaction::remember_keys`], for those of a load.
     pub fn remember_all_keys(&mut self, shard: ShardId) {
         let existing = self.snapshot.shard_at_point(shard);
-        if !self.status.is_read_committed()
-            && existing.is_some_and(|table| !table.key_spaces().is_empty())
-        {
+        if self.records_reads() && existing.is_some_and(|table| !table.key_spaces().is_empty()) {
             self.reads.record(Read::Table(shard));
         }
     }
@@ -339,7 +388,7 @@ impl Transaction {
         };
         let added = updates.iter().filter(|(_, diff)| *diff > 0);
         let spaces = existing.key_spaces();
-        if self.status.is_read_committed() || spaces.is_empty() || added.clone().next().is_none() {
+        if !self.records_reads() || spaces.is_empty() || added.clone().next().is_none() {
             return;
         }
         // If the transaction has changed the table's definition, the rows may have other columns.

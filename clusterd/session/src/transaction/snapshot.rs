@@ -22,6 +22,7 @@ pub struct Snapshot {
     /// Whether the transaction has left its first read point.
     has_moved: bool,
     has_older_catalog: bool,
+    has_unconfirmed_catalog: bool,
     /// The sources for which the transaction has waited under `real_time_recency`.
     recent_sources: BTreeSet<GlobalId>,
     /// Snapshots that other sessions may import until the transaction ends.
@@ -33,6 +34,7 @@ impl Snapshot {
         Snapshot {
             read_point: self.read_point.clone(),
             scratch: self.scratch.clone(),
+            has_unconfirmed_catalog: self.has_unconfirmed_catalog,
             ..Snapshot::default()
         }
     }
@@ -45,9 +47,25 @@ impl Snapshot {
         self.read_point = Some(point);
     }
 
+    /// An unconfirmed read point becomes confirmed if a confirmed one is no later.
+    pub fn confirm_with(&mut self, other: &ReadPoint) {
+        if let Some(own) = &mut self.read_point {
+            own.confirm_with(other);
+        }
+    }
+
     /// Lets go of the read point, whose state keeps the parts of all tables on disk.
     pub fn release_read_point(&mut self) {
         self.read_point = None;
+    }
+
+    /// Whether the commit has to show that this node's catalog was current.
+    pub fn has_unconfirmed_catalog(&self) -> bool {
+        self.has_unconfirmed_catalog
+    }
+
+    pub fn set_unconfirmed_catalog(&mut self, is_unconfirmed: bool) {
+        self.has_unconfirmed_catalog = is_unconfirmed;
     }
 
     pub fn note_recent(&mut self, sources: impl IntoIterator<Item = GlobalId>) {

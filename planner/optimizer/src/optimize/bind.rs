@@ -121,6 +121,18 @@ impl SelectExec {
     }
 }
 
+impl SelectExec {
+    /// Whether the plan may ask for the time of the read, which [`BoundSelect::fix_time`] supplies.
+    pub fn reads_time(&self) -> bool {
+        match &self.path {
+            SelectPath::Constant { .. } => false,
+            SelectPath::Batch { mir, .. } => reads_time(mir),
+            SelectPath::Lookup { mfp, .. } | SelectPath::Peek { mfp, .. } => block_reads_time(mfp),
+            SelectPath::Dataflow { .. } => true,
+        }
+    }
+}
+
 impl BoundSelect {
     /// Replaces `mz_now()` by the time of the read.
     #[inline]
@@ -159,10 +171,15 @@ pub fn bind_block(mfp: &Arc<Mfp>, params: Params<'_>, time: Timestamp) -> Arc<Mf
     bound
 }
 
-fn fix_block_time(mfp: &mut Arc<Mfp>, time: Timestamp) {
+fn block_reads_time(mfp: &Mfp) -> bool {
     let mut found = false;
     mfp.visit_expressions(&mut |e| found |= e.contains_mz_now());
-    if found {
+    found
+}
+
+#[inline]
+fn fix_block_time(mfp: &mut Arc<Mfp>, time: Timestamp) {
+    if block_reads_time(mfp) {
         Arc::make_mut(mfp).fix_time(time);
     }
 }

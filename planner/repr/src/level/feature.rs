@@ -203,6 +203,8 @@ features! {
         LargeWritesBesideLocks,
         /// A request to the lock manager can say when its locks expire.
         ExpiringLocks,
+        /// ENV's leader chooses among the rows that a query with SKIP LOCKED offers to the log.
+        LeaderChoosesRows,
         /// A commit checks the names of the schemas whose objects it has used.
         SchemaNameChecks,
     }

@@ -35,7 +35,7 @@ const UNSETTLED_MAX: usize = 10_000;
 
 /// The relation between the rows of a locking query and all matching rows.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Selection {
+pub(super) enum RowChoice {
     SkipsLocked,
     FillsLimit,
     /// There are fewer rows than the LIMIT allows, as in the last batch of a queue.
@@ -43,20 +43,20 @@ pub(super) enum Selection {
     All,
 }
 
-impl Selection {
+impl RowChoice {
     /// For a query without SKIP LOCKED that has found so many rows.
-    pub fn of(context: &Context, finishing: &Finishing, rows: usize) -> Selection {
+    pub fn of(context: &Context, finishing: &Finishing, rows: usize) -> RowChoice {
         match finishing.limit {
-            Some(limit) if rows as u64 >= limit => Selection::FillsLimit,
-            _ if Bug::UnfilledLimitAsQueueRead.is_active() => Selection::FillsLimit,
+            Some(limit) if rows as u64 >= limit => RowChoice::FillsLimit,
+            _ if Bug::UnfilledLimitAsQueueRead.is_active() => RowChoice::FillsLimit,
             Some(_)
                 if rows > 0
                     && !finishing.order_by.is_empty()
                     && !context.settings.asks_for_serializable() =>
             {
-                Selection::PartialBatch
+                RowChoice::PartialBatch
             }
-            Some(_) | None => Selection::All,
+            Some(_) | None => RowChoice::All,
         }
     }
 }
@@ -64,7 +64,7 @@ impl Selection {
 /// How the reads of a locking query are recorded.
 pub(super) struct LockingQuery<'a> {
     exec: &'a SelectExec,
-    selection: Selection,
+    selection: RowChoice,
     recording: Recording,
     /// The query also reads a queue through a view or a subquery: see [`super::pinned`].
     needs_pinned_reads: bool,
@@ -90,7 +90,7 @@ impl<'a> LockingQuery<'a> {
         tables: &mut [Table<'_>],
         reads: &Reads,
         point: &ReadPoint,
-        selection: Selection,
+        selection: RowChoice,
     ) -> LockingQuery<'a> {
         if txn.status().is_read_committed() || tables.is_empty() {
             return LockingQuery {
@@ -102,9 +102,9 @@ impl<'a> LockingQuery<'a> {
         }
         let catalog = txn.snapshot().view(point).0.catalog();
         let is_lookup = matches!(&exec.path, SelectPath::Lookup { .. });
-        let skips = selection == Selection::SkipsLocked;
+        let skips = selection == RowChoice::SkipsLocked;
         let takes_first_rows = !is_lookup
-            && selection != Selection::All
+            && selection != RowChoice::All
             && txn.reads().locking_count() < UNSETTLED_MAX;
         let is_queue = |table: &&Table<'_>| {
             (skips || takes_first_rows && table.mode >= RowLockMode::NoKeyUpdate)
@@ -172,7 +172,7 @@ impl<'a> LockingQuery<'a> {
     /// Whether the rows must be the first ones when they are locked, although the commit may not check
     /// that.
     pub fn takes_first_rows(&self) -> bool {
-        matches!(self.recording, Recording::Queue(_)) && self.selection == Selection::FillsLimit
+        matches!(self.recording, Recording::Queue(_)) && self.selection == RowChoice::FillsLimit
     }
 
     /// Adds the reads to the transaction, after `rows` have been locked.
@@ -216,7 +216,7 @@ impl<'a> LockingQuery<'a> {
                 });
             }
             Recording::Queue(queues) => {
-                let mut taken = taken_rows(tables, rows, self.selection == Selection::FillsLimit);
+                let mut taken = taken_rows(tables, rows, self.selection == RowChoice::FillsLimit);
                 let of_queues = reads.split_off(queues);
                 for of in &taken {
                     let (shard, space) = (of.shard, of.space);
@@ -224,7 +224,7 @@ impl<'a> LockingQuery<'a> {
                         reads.record(Read::Key { shard, space, key });
                     }
                 }
-                if self.selection == Selection::SkipsLocked {
+                if self.selection == RowChoice::SkipsLocked {
                     txn.reads_mut()
                         .add_without_rows(of_queues, UncheckedRead::QueueRead);
                 } else {

@@ -159,7 +159,7 @@ impl<'a> ChildChanges<'a> {
         }
         let shard = self.link.child_table.shard;
         if self.load.is_none() && load::exceeds_memory(attempt, self.point, shard, self.bytes) {
-            if !attempt.txn.status().is_read_committed() {
+            if attempt.txn.records_reads() {
                 attempt.txn.read(Read::Table(shard));
             }
             self.load = Some(load::begin(attempt, self.point, shard, false)?);
@@ -197,7 +197,7 @@ pub(super) fn read_children<'r>(
     link: &Link<'_>,
     rows: impl IntoIterator<Item = &'r Row>,
 ) {
-    if txn.status().is_read_committed() {
+    if !txn.records_reads() {
         return;
     }
     let shard = link.child_table.shard;

@@ -1,10 +1,10 @@
 //! A DO statement outside of a transaction block runs again after a conflict, like other single
 //! statements: the client has seen nothing of it.
 
-use super::{Frame, run_outermost};
+use super::run_outermost;
 use crate::run::commit::finish_pipeline;
 use crate::run::retry::{self, QUEUED_RETRIES_MAX, RETRIES_MAX, Retry, Retryable};
-use executor::transaction::block::{begin_pipeline, fail_transaction};
+use executor::transaction::block::fail_transaction;
 use executor::transaction::durable_locks::settle_locks;
 use host::Instant;
 use repr::error::Result;
@@ -15,7 +15,7 @@ use session::locks::durable::SessionLock;
 use session::transaction::failure::Failure;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use syntax::ast::{PlpgsqlBlock, Statement};
+use syntax::ast::PlpgsqlBlock;
 
 /// Of the blocks that read a row and then wait for it, only one commits at a time, so a block may
 /// need an attempt for each of the others. Only attempts that take this long have the lower limit.
@@ -23,6 +23,7 @@ const LONG_ATTEMPT: Duration = Duration::from_secs(1);
 
 /// Allows another attempt while the session's advisory locks, which outlast a rollback, are as they
 /// were at the start.
+#[derive(Clone)]
 pub(super) struct RetryPermit(BTreeMap<SessionLock, u64>);
 
 impl RetryPermit {
@@ -71,16 +72,11 @@ impl Retryable for SingleDo<'_> {
         let began = session.adapter().host().clock.now();
         let has_retries = self.retries < QUEUED_RETRIES_MAX && self.long_attempts < RETRIES_MAX;
         let locks = session.durable_locks().session_locks().clone();
-        begin_pipeline(&mut session.attempt());
-        let mut frame = Frame {
-            retry: has_retries.then_some(RetryPermit(locks)),
-            ..Frame::default()
-        };
-        let done = run_outermost(session, self.block, &mut frame, self.deadline).await;
-        self.can_retry = frame.can_retry(session);
+        let permit = has_retries.then_some(RetryPermit(locks));
+        let (done, can_retry) = run_outermost(session, self.block, permit, self.deadline).await;
+        self.can_retry = can_retry;
         let took = session.adapter().host().clock.now().since(began);
         self.long_attempts += u32::from(took >= LONG_ATTEMPT);
-        drop(frame);
         if done.is_err() {
             fail_transaction(&mut session.attempt());
         }
@@ -100,18 +96,4 @@ impl Retryable for SingleDo<'_> {
 
 pub(super) fn is_conflict(error: &SqlError) -> bool {
     error.sqlstate == SqlState::SERIALIZATION_FAILURE && !error.fatal
-}
-
-/// Whether the statement is a query or changes rows. Some other statements, such as PREPARE,
-/// outlast a rollback.
-pub(super) fn is_repeatable(statement: &Statement) -> bool {
-    matches!(
-        statement,
-        Statement::Query(_)
-            | Statement::Insert(_)
-            | Statement::Update(_)
-            | Statement::Delete(_)
-            | Statement::With(_)
-            | Statement::Merge(_)
-    )
 }

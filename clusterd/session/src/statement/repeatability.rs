@@ -1,0 +1,81 @@
+//! How far a statement can run before the leader has been asked.
+
+use crate::statement::compiled::{Compiled, CompiledDml, DmlKind};
+use crate::statement::prepared::Prepared;
+use optimizer::optimize::{SelectExec, SelectPath};
+use planner::statement::SequenceCalls;
+use syntax::ast::Statement;
+
+/// From the most to the least suitable for speculation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Repeatability {
+    /// A rollback undoes the statement, and checks of rows cover all that it reads.
+    Checked,
+    /// A rollback undoes the statement, but it reads the time, a system relation or a CLUSTER.
+    Unchecked,
+    /// The statement may have an effect that outlasts a rollback, or that others can see.
+    Lasting,
+}
+
+impl Repeatability {
+    pub fn of(prepared: &Prepared) -> Repeatability {
+        let effects = Repeatability::of_effects(&prepared.compiled);
+        if prepared.reads_catalog || prepared.compiled.any_query(&mut reads_beyond_tables) {
+            effects.max(Repeatability::Unchecked)
+        } else {
+            effects
+        }
+    }
+
+    fn of_effects(compiled: &Compiled) -> Repeatability {
+        // Any call but a plain `nextval` may be one of `setval`, or of an advisory lock.
+        let mut calls = compiled.sequence_calls().flat_map(SequenceCalls::exprs);
+        match compiled {
+            _ if calls.next().is_some() => Repeatability::Lasting,
+            Compiled::Select(select) if select.effects.is_empty() && select.as_of.is_none() => {
+                Repeatability::Checked
+            }
+            Compiled::Dml(dml) if dml.reads_time => Repeatability::Unchecked,
+            Compiled::Dml(_) => Repeatability::Checked,
+            Compiled::With(with) => (with.parts().map(Repeatability::of_effects))
+                .fold(Repeatability::Checked, Repeatability::max),
+            Compiled::Select(_) | Compiled::Plan(_) => Repeatability::Lasting,
+        }
+    }
+}
+
+fn reads_beyond_tables(exec: &SelectExec) -> bool {
+    exec.depends_on.iter().any(|id| id.is_system())
+        || !exec.arrangements().is_empty()
+        || exec.reads_time()
+}
+
+/// Whether the statement changes rows, and nothing else.
+pub fn is_write(statement: &Statement) -> bool {
+    matches!(
+        statement,
+        Statement::Insert(_)
+            | Statement::InsertOverriding { .. }
+            | Statement::Update(_)
+            | Statement::Delete(_)
+            | Statement::With(_)
+            | Statement::Merge(_)
+    )
+}
+
+/// Whether the statement is a query or changes rows. Some other statements, such as PREPARE,
+/// outlast a rollback.
+pub fn is_query_or_write(statement: &Statement) -> bool {
+    matches!(statement, Statement::Query(_)) || is_write(statement)
+}
+
+impl CompiledDml {
+    /// Whether each execution draws the same number of values from sequences, and depends on no
+    /// other transaction before it does.
+    pub fn draws_evenly(&self) -> bool {
+        self.kind == DmlKind::Insert
+            && self.conflict.is_none()
+            && (self.values_row.is_some() || matches!(self.exec.path, SelectPath::Constant { .. }))
+            && (self.sequences.as_ref()).is_some_and(|calls| calls.exprs().next().is_none())
+    }
+}
