@@ -28,6 +28,7 @@ pub use connector::ingest::{
 pub use connector::sink::relies_on_key;
 pub use copy::place::{CopyPattern, CopyPlace};
 pub use ddl::cluster::bytes_of;
+pub use ddl::lock::privileges_to_lock;
 pub use ddl::retain::can_retain;
 pub use ddl::rules::{KeyPart, RowRules, RuleViolation, default_value, key_parts};
 pub use ddl::sequence::{AlterSequencePlan, check_restart};

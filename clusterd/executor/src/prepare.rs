@@ -17,7 +17,7 @@ use catalog::Catalog;
 use compile::{CompileOptions, compile};
 use optimizer::optimize::{Execution, SelectPath};
 use plan::memory::Reservation;
-use planner::plans::{ControlPlan, SelectPlan};
+use planner::plans::{ControlPlan, QueryPlan, SelectPlan};
 use planner::statement::plan_with_needs;
 use planner::statement::rights::Needs;
 use planner::{ParamTypes, Plan, SessionView};
@@ -184,7 +184,8 @@ impl Preparer<'_> {
             self.options(Sources::Any),
         );
         let compile = |values: &StatementValues<'_>| -> Result<Compiled> {
-            let compiled = compile::compile_without(plan, skipped, values, options)?;
+            let plan = Plan::Query(QueryPlan::Select(plan.clone()));
+            let (compiled, _) = compile(plan, values, options, skipped.clone())?;
             check_cluster(&compiled, values.view)?;
             Ok(compiled)
         };

@@ -13,7 +13,7 @@ use planner::Plan;
 use planner::mir::time::reads_time;
 use planner::plans::PolicyCheck;
 use planner::plans::{
-    ConflictPlan, Effect, QueryPlan, RecursionPlan, Returning, SelectPlan, WritePlan, WrittenPlan,
+    ConflictPlan, Effect, QueryPlan, RecursionPlan, Returning, WritePlan, WrittenPlan,
 };
 use planner::statement::rights::Authorizer;
 use planner::statement::{RowRules, SequenceCalls, is_session_relation};
@@ -227,21 +227,6 @@ pub fn compile_dataflow(
     let finishing = Finishing::trivial(mir.arity());
     let exec = compiler.select(mir, finishing, None)?;
     Ok(exec)
-}
-
-/// Compiles a query that must not read some indexes.
-pub fn compile_without(
-    plan: &SelectPlan,
-    skipped: &BTreeSet<GlobalId>,
-    values: &StatementValues<'_>,
-    options: CompileOptions,
-) -> Result<Compiled> {
-    let mut compiler = Compiler {
-        skipped: skipped.clone(),
-        setting_params: None,
-        ..Compiler::new(values, options)
-    };
-    compiler.compile(Plan::Query(QueryPlan::Select(plan.clone())))
 }
 
 struct Compiler<'a> {

@@ -73,10 +73,12 @@ pub(crate) async fn lock_or_retry(
     if wanted.locks.is_empty() {
         return Ok(false);
     }
-    if !take_delegated(attempt, &wanted.locks)
-        && try_choices(attempt, std::slice::from_ref(&wanted.locks), 1)
-            .await?
-            .is_empty()
+    // A lock that is merely tried would not expire.
+    if matches!(wanted.manner, WaitManner::Expiring(_))
+        || !take_delegated(attempt, &wanted.locks)
+            && try_choices(attempt, std::slice::from_ref(&wanted.locks), 1)
+                .await?
+                .is_empty()
     {
         return Err(Failure::Locking(LockRetry::Blocked(wanted)));
     }
@@ -187,26 +189,21 @@ pub async fn lock_within(
     Ok(false)
 }
 
-/// Asks for locks that the statement can do without, and withdraws the request after `limit` or
-/// `lock_timeout`. Returns whether the session has the locks.
+/// As [`lock_within`], for locks that the statement can do without: `lock_timeout` and a deadlock only
+/// end the wait.
 pub(super) async fn try_within(
     attempt: &mut Attempt<'_>,
     wanted: WantedLocks,
     limit: Duration,
 ) -> Result<bool> {
-    let clock = Arc::clone(&attempt.adapter.host().clock);
-    let waited = tokio::select! {
-        biased;
-        waited = wait(attempt, wanted) => Some(waited),
-        () = clock.sleep(limit) => None,
-    };
     let gives_up = [SqlState::LOCK_NOT_AVAILABLE, SqlState::DEADLOCK_DETECTED];
-    match waited {
-        Some(Ok(())) => return Ok(true),
-        Some(Err(error)) if !gives_up.contains(&error.sqlstate) => return Err(error),
-        Some(Err(_)) | None => release_unused(attempt),
+    match lock_within(attempt, wanted, limit).await {
+        Err(error) if gives_up.contains(&error.sqlstate) => {
+            release_unused(attempt);
+            Ok(false)
+        }
+        locked => locked,
     }
-    Ok(false)
 }
 
 /// Keeps other transactions from committing to these tables for a short time, and waits for the

@@ -8,7 +8,7 @@
 use super::locks::{close_gates, step_aside, try_within};
 use catalog::Catalog;
 use catalog::comment::Subject;
-use catalog::grants::Privileges;
+use planner::statement::privileges_to_lock;
 use repr::error::Result;
 use repr::{Feature, ShardId};
 use session::Attempt;
@@ -65,11 +65,10 @@ fn may_lock(catalog: &Catalog, role: &str, shard: ShardId) -> bool {
     table
         .zip(catalog.role_by_name(role))
         .is_some_and(|(table, role)| {
-            let changes = (Privileges::UPDATE.and(Privileges::DELETE)).and(Privileges::TRUNCATE);
             catalog.permits_any(
                 &catalog.rights_of(role.id),
                 &Subject::Item(table.id),
-                changes,
+                privileges_to_lock(LockMode::Share),
             )
         })
 }

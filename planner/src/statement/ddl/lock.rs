@@ -10,15 +10,20 @@ use repr::{SqlError, SqlState};
 use syntax::ast::Lock;
 use syntax::name::Name;
 
-pub(crate) fn lock(scx: &StatementContext<'_>, lock: &Lock) -> Result<Plan, SqlError> {
+/// A role needs one of these privileges to lock a table in this mode.
+pub fn privileges_to_lock(mode: LockMode) -> Privileges {
     let changes = (Privileges::UPDATE.and(Privileges::DELETE)).and(Privileges::TRUNCATE);
-    let enough = if lock.mode == LockMode::AccessShare {
+    if mode == LockMode::AccessShare {
         Privileges::SELECT
-    } else if lock.mode == LockMode::RowExclusive {
+    } else if mode == LockMode::RowExclusive {
         changes.and(Privileges::INSERT)
     } else {
         changes
-    };
+    }
+}
+
+pub(crate) fn lock(scx: &StatementContext<'_>, lock: &Lock) -> Result<Plan, SqlError> {
+    let enough = privileges_to_lock(lock.mode);
     let mut tables = vec![];
     for name in &lock.names {
         let name = Name::new(name)?;
