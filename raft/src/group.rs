@@ -321,16 +321,35 @@ impl<SM: StateMachine> RaftGroup<SM> {
         Ok(pos)
     }
 
+    /// Like [`RaftGroup::read_position`], for a member that [asks the voters](RaftGroup::ask_voters)
+    /// itself. `None` if this node does not lead.
+    pub fn claim(&self) -> Option<crate::Claim> {
+        self.note_read();
+        let claim = self.inner.confirmer.claim()?;
+        self.announce_commit(claim.index);
+        Some(claim)
+    }
+
+    /// The answers of the voters besides this node and `leader`, as they arrive. The requests leave
+    /// when the stream is first polled.
+    pub fn ask_voters(
+        &self,
+        leader: u64,
+    ) -> impl futures::Stream<Item = VoterConfirmation> + Unpin {
+        self.inner.confirmer.ask_voters(leader)
+    }
+
+    fn note_read(&self) -> host::Instant {
+        let now = self.inner.shared.host.clock.now();
+        (self.inner.shared.read_nanos).store(now.as_nanos(), Ordering::SeqCst);
+        now
+    }
+
     async fn confirmed_position(
         &self,
         witness: Option<VoterConfirmation>,
     ) -> Result<LogPos, ReadError> {
-        let inner = &self.inner;
-        let now = inner.shared.host.clock.now();
-        inner
-            .shared
-            .read_nanos
-            .store(now.as_nanos(), Ordering::SeqCst);
+        let (inner, now) = (&self.inner, self.note_read());
         if Bug::ReadWithoutQuorum.is_active()
             && self.is_leader()
             && let Some(pos) = *inner.shared.applied.borrow()

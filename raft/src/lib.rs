@@ -55,7 +55,7 @@ pub use found::found_with_state;
 pub use group::{GroupStatus, Progress, Proposed, RaftGroup, remove_group};
 pub use machine::{Committed, SnapshotWriter, StateMachine};
 pub use peers::{LocalPeers, NoPeers, PeerError, Peers, Responder, RpcKind};
-pub use read_index::VoterConfirmation;
+pub use read_index::{Claim, VoterConfirmation};
 pub use recover::{SurvivingLog, force_single_voter, remains, replay};
 pub use runtime::simulate_this_thread;
 pub use types::Member;

@@ -19,7 +19,8 @@
 //!
 //! A voter that asks for a read position sends its own voted term along, see [`VoterConfirmation`].
 //! That counts as its answer, because it was taken after its readers asked. In a group of three,
-//! this voter and the leader are a quorum.
+//! this voter and the leader are a quorum. In a larger group, the member may ask the other voters
+//! itself while it asks the leader for a [`Claim`]. The order of the answers does not matter.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -29,9 +30,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fault_injection::Bug;
-use futures::StreamExt;
 use futures::future::Either;
 use futures::stream::FuturesUnordered;
+use futures::{Stream, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Raft, ServerState};
 
@@ -109,6 +110,31 @@ pub struct VoterConfirmation {
     pub term: u64,
 }
 
+/// A leader's read position before any voter has confirmed it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Claim {
+    pub term: u64,
+    pub index: u64,
+    /// While the voters change, both the old and the new ones.
+    pub voters: Vec<BTreeSet<u64>>,
+    /// Voters that may have forgotten a vote.
+    pub older_disks: BTreeSet<u64>,
+}
+
+impl Claim {
+    /// Whether the leader and these voters, with the terms that they have voted in, confirm the claim.
+    pub fn is_confirmed(&self, leader: u64, answers: &[VoterConfirmation]) -> bool {
+        let agrees = |answer: &&VoterConfirmation| {
+            answer.term == self.term && !self.older_disks.contains(&answer.node)
+        };
+        let agreed = answers.iter().filter(agrees).map(|answer| answer.node);
+        let agreed = BTreeSet::from_iter(agreed.chain([leader]));
+        self.voters
+            .iter()
+            .all(|voters| is_majority(voters, &agreed))
+    }
+}
+
 /// This node's leadership, as found after the reader asked.
 struct Lead {
     term: u64,
@@ -167,6 +193,38 @@ impl Confirmer {
         configs
             .all(|voters| voters.iter().eq([&own]))
             .then_some(lead.pos)
+    }
+
+    pub fn claim(&self) -> Option<Claim> {
+        let lead = self.lead()?;
+        let membership = lead.membership.membership();
+        let is_older = |node: &u64| self.shared.disks.is_older(*node);
+        Some(Claim {
+            term: lead.term,
+            index: lead.pos.index,
+            voters: membership.get_joint_config().clone(),
+            older_disks: membership.voter_ids().filter(is_older).collect(),
+        })
+    }
+
+    /// Asks the voters besides this node and `leader` for their voted terms.
+    pub fn ask_voters(&self, leader: u64) -> impl Stream<Item = VoterConfirmation> + Unpin {
+        let stored = Arc::clone(
+            &self
+                .raft
+                .server_metrics()
+                .borrow_watched()
+                .membership_config,
+        );
+        let (membership, own) = (stored.membership(), self.shared.config.node);
+        let others = membership
+            .voter_ids()
+            .filter(|node| ![own, leader].contains(node));
+        let asked =
+            others.filter_map(|node| Some(self.ask(node, membership.get_node(&node)?.clone())));
+        FuturesUnordered::from_iter(asked).filter_map(|(node, term)| {
+            std::future::ready(term.map(|term| VoterConfirmation { node, term }))
+        })
     }
 
     /// This node's leadership, if readers can rely on it.
@@ -298,6 +356,28 @@ mod tests {
         assert!(is_majority(&set(&[1, 2, 3]), &set(&[1, 3])));
         assert!(!is_majority(&set(&[1, 2, 3]), &set(&[1, 4, 5])));
         assert!(!is_majority(&set(&[1, 2, 3, 4]), &set(&[1, 2])));
+    }
+
+    #[test]
+    fn a_claim_needs_its_term_from_both_halves_of_a_joint_configuration() {
+        let claim = Claim {
+            term: 7,
+            index: 20,
+            voters: vec![set(&[1, 2, 3]), set(&[1, 4, 5, 6, 7])],
+            older_disks: set(&[7]),
+        };
+        let confirms = |answers: &[(u64, u64)]| {
+            let answers = answers
+                .iter()
+                .map(|&(node, term)| VoterConfirmation { node, term });
+            claim.is_confirmed(1, &Vec::from_iter(answers))
+        };
+        assert!(confirms(&[(2, 7), (4, 7), (5, 7)]));
+        assert!(!confirms(&[(2, 7), (3, 7), (4, 7)]));
+        assert!(!confirms(&[(4, 7), (5, 7), (6, 7)]));
+        for doubtful in [(5, 6), (5, 8), (7, 7), (4, 7), (9, 7)] {
+            assert!(!confirms(&[(2, 7), (4, 7), doubtful]), "{doubtful:?}");
+        }
     }
 
     #[test]

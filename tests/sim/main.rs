@@ -194,6 +194,7 @@ scripts! {
     h82_serializable_is_strict_while_a_majority_answers,
     h157_a_lagging_node_answers_nothing_unconfirmed,
     h159_deferred_locks_order_like_others,
+    h163_a_gateway_confirms_the_leader_of_five,
     transactions_wait_for_few_round_trips,
     a_disk_fills_at_each_operation,
     a_lagging_view_gets_a_snapshot_with_parts,
@@ -310,6 +311,7 @@ fn planted_bugs_are_caught() {
         ("h159", "h159"),
         ("h160", "h159"),
         ("h161", "h159"),
+        ("h163", "h163"),
     ];
     let mut passed = std::collections::BTreeSet::new();
     for (bug, row) in bugs {

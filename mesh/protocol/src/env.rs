@@ -3,6 +3,7 @@
 use repr::NodeId;
 use serde::{Deserialize, Serialize};
 use state::Outcome;
+use std::collections::BTreeSet;
 
 const VERSION: u8 = 1;
 const CALL_BYTES_MAX: usize = 64;
@@ -38,6 +39,22 @@ pub struct ReadPointCall {
     pub voted_term: u64,
 }
 
+/// A node's belief that it leads, which holds if a quorum of the voters has voted in no later term.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeadClaim {
+    pub term: u64,
+    /// As in [`ReadPointAnswer::At`].
+    pub index: u64,
+    /// The voters; while they change, the old and the new ones.
+    pub voters: Vec<BTreeSet<u64>>,
+    /// Voters whose disks were set back, so that they may have forgotten a vote.
+    pub older_disks: BTreeSet<u64>,
+}
+
+/// Answer to [`Kind::LEAD_CLAIM`](crate::Kind::LEAD_CLAIM); `None` if the node does not lead.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClaimAnswer(pub Option<LeadClaim>);
+
 /// Answer to a [`ReadPointCall`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ReadPointAnswer {
@@ -66,6 +83,7 @@ crate::message!(VERSION, TurnCall, CALL_BYTES_MAX);
 crate::message!(VERSION, ProposeAnswer, ANSWER_BYTES_MAX);
 crate::message!(VERSION, ReadPointCall, CALL_BYTES_MAX);
 crate::message!(VERSION, ReadPointAnswer, ANSWER_BYTES_MAX);
+crate::message!(VERSION, ClaimAnswer, ANSWER_BYTES_MAX);
 
 #[cfg(test)]
 mod tests {

@@ -47,6 +47,6 @@ pub use compute::{
     SubscribeBatch,
 };
 pub use detour::Detour;
-pub use env::{ProposeAnswer, ReadPointAnswer, ReadPointCall, TurnCall};
+pub use env::{ClaimAnswer, LeadClaim, ProposeAnswer, ReadPointAnswer, ReadPointCall, TurnCall};
 pub use mesh::{Kind, Lane};
 pub use node::{Cancel, LeaderFitness, NodeInfo, SecretsKeys, SecretsKeysCall};

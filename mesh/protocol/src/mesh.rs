@@ -195,6 +195,13 @@ impl Kind {
     /// From a leader to another voter, on [`Lane::Control`]: how well could it lead? The answer is a
     /// [`LeaderFitness`](crate::LeaderFitness). Sent from feature level 4 on.
     pub const LEADER_FITNESS: Kind = Kind(47);
+    /// To ENV's leader, on [`Lane::Control`], with an empty body: as [`Kind::READ_POINT`], but the
+    /// answer is a [`ClaimAnswer`](crate::ClaimAnswer), which the sender has the voters confirm. Sent
+    /// from feature level 4 on.
+    pub const LEAD_CLAIM: Kind = Kind(48);
+    /// As [`Kind::DRAW_NUMBERS`], but the answer is a
+    /// [`ClaimedDraw`](crate::sequences::ClaimedDraw). Sent from feature level 4 on.
+    pub const CLAIMED_DRAW: Kind = Kind(49);
 }
 
 impl fmt::Display for Kind {

@@ -1,5 +1,6 @@
 //! Requests for the numbers of sequences that ENV's leader gives out in order.
 
+use crate::LeadClaim;
 use repr::GlobalId;
 use serde::{Deserialize, Serialize};
 use state::state::SequenceValue;
@@ -47,6 +48,11 @@ pub enum DrawAnswer {
     Refused { reason: String },
 }
 
+/// The results of draws, which are in order only if the claim is confirmed. `None` if the node does not
+/// lead, or has got no range.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClaimedDraw(pub Option<(LeadClaim, Vec<Drawn>)>);
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Drawn {
     /// At least one number, and at most as many as were wanted.
@@ -71,6 +77,7 @@ pub struct RangesReport(pub Vec<(GlobalId, SequenceValue)>);
 
 crate::message!(VERSION, DrawCall, BYTES_MAX);
 crate::message!(VERSION, DrawAnswer, BYTES_MAX);
+crate::message!(VERSION, ClaimedDraw, BYTES_MAX);
 crate::message!(VERSION, RangesCall, BYTES_MAX);
 crate::message!(VERSION, RangesReport, BYTES_MAX);
 
@@ -101,6 +108,14 @@ mod tests {
         assert_eq!(DrawAnswer::Drawn(drawn).encode(), bytes);
         let reason = "x".to_owned();
         assert_eq!(DrawAnswer::Refused { reason }.encode(), [1, 1, 1, b'x']);
+        let claim = LeadClaim {
+            term: 2,
+            index: 9,
+            voters: vec![[1, 3].into()],
+            older_disks: [3].into(),
+        };
+        let claimed = ClaimedDraw(Some((claim, vec![Drawn::Dropped])));
+        assert_eq!(claimed.encode(), [1, 1, 2, 9, 1, 2, 1, 3, 1, 3, 1, 2]);
         assert_eq!(RangesCall::Report.encode(), [1, 0]);
         assert_eq!(RangesCall::Release(GlobalId(5)).encode(), [1, 1, 5]);
         let report = RangesReport::decode(&[1, 1, 5, 8, 1, 2, 3]).unwrap();

@@ -299,4 +299,6 @@ bugs! {
     LastingEffectRepeated = "h161",
     /// A transaction commits although a swap has given its tables other names.
     CommitIgnoresSwap = "h162",
+    /// A gateway takes a leader's claim for confirmed without a quorum of its own.
+    ClaimNeedsNoQuorum = "h163",
 }

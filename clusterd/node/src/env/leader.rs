@@ -5,6 +5,7 @@
 //! ReadIndex has no effect, and S executes a transaction once however often its token arrives
 //! (H13). So an election delays a statement but does not fail it.
 
+mod claim;
 mod draw;
 
 use super::{Env, leader_full};
@@ -17,7 +18,7 @@ use futures::stream::FuturesUnordered;
 use host::BoxFuture;
 use host::Instant;
 use mesh::{CallError, Delivery, Message};
-use protocol::{Kind, Lane, ProposeAnswer, ReadPointAnswer, ReadPointCall};
+use protocol::{ClaimAnswer, Kind, Lane, ProposeAnswer, ReadPointAnswer, ReadPointCall};
 use raft::{ProposeError, ReadError};
 use repr::error::Result;
 use repr::{NodeId, SqlError, SqlState, Timestamp};
@@ -272,10 +273,7 @@ impl Env {
             },
             Some(leader) => {
                 let applied = self.group.applied().borrow().map_or(0, |pos| pos.index);
-                let voted_term = self.group.voted_term();
-                let call = Bytes::from(ReadPointCall { voted_term }.encode());
-                let bytes = self.ask(leader, Kind::READ_POINT, call).await?;
-                match ReadPointAnswer::decode(&bytes).map_err(Failed::not_done)? {
+                match self.read_position(leader).await? {
                     // The leader's disk and those of its voters were reset to an older state, so
                     // this node's state is not comparable.
                     ReadPointAnswer::At { index } if index < applied => Err(Failed::not_done(
@@ -295,6 +293,26 @@ impl Env {
                 }
             }
         }
+    }
+
+    async fn read_position(&self, leader: NodeId) -> std::result::Result<ReadPointAnswer, Failed> {
+        let claimed = async {
+            let bytes = self
+                .ask(leader, Kind::LEAD_CLAIM, Bytes::new())
+                .await
+                .ok()?;
+            let claim = ClaimAnswer::decode(&bytes).ok()?.0?;
+            let index = claim.index;
+            Some((claim, index))
+        };
+        if let Some(index) = self.with_claim(leader, claimed).await {
+            return Ok(ReadPointAnswer::At { index });
+        }
+        self.check_leader(leader)?;
+        let voted_term = self.group.voted_term();
+        let call = Bytes::from(ReadPointCall { voted_term }.encode());
+        let bytes = self.ask(leader, Kind::READ_POINT, call).await?;
+        ReadPointAnswer::decode(&bytes).map_err(Failed::not_done)
     }
 
     /// Commits a command and waits until it is applied on this node. Commands that are not
@@ -453,6 +471,14 @@ impl Env {
             None => Err(Failed::not_done("there is no leader at the moment")),
             Some(leader) if leader == self.node() => Ok(None),
             Some(leader) => Ok(Some(leader)),
+        }
+    }
+
+    /// Fails if an earlier request of the attempt has outlasted its leader.
+    fn check_leader(&self, leader: NodeId) -> std::result::Result<(), Failed> {
+        match self.leader() {
+            Some(now) if now == leader => Ok(()),
+            Some(_) | None => Err(Failed::not_done("the leader has changed")),
         }
     }
 

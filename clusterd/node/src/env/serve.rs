@@ -7,7 +7,7 @@ use crate::outcome;
 use bytes::Bytes;
 use host::BoxFuture;
 use mesh::{Refusal, Request};
-use protocol::{Kind, Lane, ProposeAnswer, ReadPointAnswer, ReadPointCall};
+use protocol::{ClaimAnswer, Kind, Lane, ProposeAnswer, ReadPointAnswer, ReadPointCall};
 use raft::{ProposeError, ReadError, VoterConfirmation};
 use repr::NodeId;
 use repr::error::ErrorKind;
@@ -43,7 +43,13 @@ impl Env {
                 Ok(Bytes::from(env.answer_reader(witness).await.encode()))
             })
         };
+        let env = Arc::clone(self);
+        let claim = move |_: Request| -> Answer {
+            let answer = Bytes::from(ClaimAnswer(env.claim_lead()).encode());
+            Box::pin(std::future::ready(Ok(answer)))
+        };
         let transport = &self.transport;
+        transport.serve_calls(Lane::Control, Kind::LEAD_CLAIM, Arc::new(claim));
         transport.serve_calls(Lane::Control, Kind::PROPOSE, Arc::new(propose));
         transport.serve_calls(Lane::Control, Kind::READ_POINT, Arc::new(read));
         super::locks::serve(self);

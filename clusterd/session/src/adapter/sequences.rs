@@ -193,6 +193,11 @@ impl Sequences {
     /// Registers the handlers for the requests that other nodes send to ENV's leader.
     pub(super) fn serve(self: &Arc<Self>, transport: &dyn Transport) {
         self.serve_calls(transport, Kind::DRAW_NUMBERS, Sequences::serve_draws);
+        self.serve_calls(
+            transport,
+            Kind::CLAIMED_DRAW,
+            Sequences::serve_claimed_draws,
+        );
         self.serve_calls(transport, Kind::NUMBER_RANGES, Sequences::serve_ranges);
     }
 

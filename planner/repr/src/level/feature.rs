@@ -207,5 +207,7 @@ features! {
         LeaderChoosesRows,
         /// A commit checks the names of the schemas whose objects it has used.
         SchemaNameChecks,
+        /// A gateway asks the voters to confirm ENV's leader while it waits for that leader.
+        LeadClaims,
     }
 }

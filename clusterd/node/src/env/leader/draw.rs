@@ -3,7 +3,7 @@
 use super::{Attempt, Env, Failed};
 use bytes::Bytes;
 use protocol::Kind;
-use protocol::sequences::{Draw, DrawAnswer, DrawCall, Drawn};
+use protocol::sequences::{ClaimedDraw, Draw, DrawAnswer, DrawCall, Drawn};
 use raft::{ReadError, VoterConfirmation};
 use repr::NodeId;
 use repr::error::Result;
@@ -26,21 +26,33 @@ impl Env {
     {
         let answer = match self.leader_elsewhere()? {
             None => here().await,
-            Some(leader) => {
-                let call = DrawCall {
-                    voted_term: self.group.voted_term(),
-                    draws: draws.to_vec(),
-                };
-                let call = Bytes::from(call.encode());
-                let bytes = self.ask(leader, Kind::DRAW_NUMBERS, call).await?;
-                DrawAnswer::decode(&bytes).map_err(Failed::not_done)?
-            }
+            Some(leader) => self.draw_at(leader, draws).await?,
         };
         match answer {
             DrawAnswer::Drawn(drawn) if drawn.len() == draws.len() => Ok(Ok(drawn)),
             DrawAnswer::Drawn(_) => Err(Failed::not_done("the leader's answer is incomplete")),
             DrawAnswer::Refused { reason } => Err(Failed::not_done(reason)),
         }
+    }
+
+    async fn draw_at(&self, leader: NodeId, draws: &[Draw]) -> Result<DrawAnswer, Failed> {
+        let call = || {
+            let call = DrawCall {
+                voted_term: self.group.voted_term(),
+                draws: draws.to_vec(),
+            };
+            Bytes::from(call.encode())
+        };
+        let claimed = async {
+            let bytes = self.ask(leader, Kind::CLAIMED_DRAW, call()).await.ok()?;
+            ClaimedDraw::decode(&bytes).ok()?.0
+        };
+        if let Some(drawn) = self.with_claim(leader, claimed).await {
+            return Ok(DrawAnswer::Drawn(drawn));
+        }
+        self.check_leader(leader)?;
+        let bytes = self.ask(leader, Kind::DRAW_NUMBERS, call()).await?;
+        DrawAnswer::decode(&bytes).map_err(Failed::not_done)
     }
 
     /// Confirms with a quorum that this node leads, and waits until it has applied everything that

@@ -15,7 +15,7 @@ use fault_injection::Bug;
 use host::metrics::{COUNT_BUCKETS, Histogram, histogram};
 use mesh::{Refusal, Request};
 use parking_lot::Mutex;
-use protocol::sequences::{Draw, DrawAnswer, DrawCall, Drawn};
+use protocol::sequences::{ClaimedDraw, Draw, DrawAnswer, DrawCall, Drawn};
 use repr::error::Result;
 use repr::{NodeId, SqlError};
 use std::collections::VecDeque;
@@ -125,6 +125,21 @@ impl Sequences {
         Ok(self.answer_draws(&draws, voter).await.encode().into())
     }
 
+    /// The gateway confirms this leader itself, and otherwise skips the numbers.
+    pub(super) async fn serve_claimed_draws(
+        self: Arc<Self>,
+        request: Request,
+    ) -> Result<Bytes, Refusal> {
+        let call = DrawCall::decode(&request.body)
+            .map_err(|error| Refusal::Malformed(error.to_string()))?;
+        let claimed = async {
+            let claim = self.env.claim_lead()?;
+            self.env.wait_applied(claim.index).await.ok()?;
+            Some((claim, self.draw_all(&call.draws).await.ok()?))
+        };
+        Ok(ClaimedDraw(claimed.await).encode().into())
+    }
+
     async fn answer_draws(
         self: &Arc<Self>,
         draws: &[Draw],
@@ -136,14 +151,18 @@ impl Sequences {
             let reason = error.to_string();
             return DrawAnswer::Refused { reason };
         }
+        match self.draw_all(draws).await {
+            Ok(results) => DrawAnswer::Drawn(results),
+            Err(reason) => DrawAnswer::Refused { reason },
+        }
+    }
+
+    async fn draw_all(self: &Arc<Self>, draws: &[Draw]) -> Result<Vec<Drawn>, String> {
         let mut results = Vec::with_capacity(draws.len());
         for draw in draws {
-            match self.draw_here(*draw).await {
-                Ok(drawn) => results.push(drawn),
-                Err(reason) => return DrawAnswer::Refused { reason },
-            }
+            results.push(self.draw_here(*draw).await?);
         }
-        DrawAnswer::Drawn(results)
+        Ok(results)
     }
 
     /// # Errors
