@@ -1,5 +1,6 @@
 //! Transactions and locks.
 
+mod coarse_reads;
 mod job_queues;
 mod locking_reads;
 pub mod locks;

@@ -49,6 +49,14 @@ fn planted_bugs_are_caught() {
             "concurrency::used_names::a_block_does_not_move_to_other_meanings_of_its_names",
         ),
         (
+            "h162",
+            "concurrency::used_names::a_block_does_not_commit_to_a_table_that_a_swap_has_taken_away",
+        ),
+        (
+            "h72",
+            "concurrency::coarse_reads::only_changes_of_the_answer_conflict",
+        ),
+        (
             "h71v",
             "concurrency::locking_reads::the_inputs_of_views_are_checked_in_full",
         ),

@@ -4,6 +4,7 @@
 pub mod advance;
 pub mod analyze;
 mod arranged;
+pub(crate) mod coarse;
 mod cursor;
 mod index_reads;
 mod indexes;
@@ -30,6 +31,7 @@ use crate::transaction::snapshot::statement_read_point;
 use analyze::Recorder;
 use batch_executor::Answer;
 use catalog::{Catalog, ItemKind};
+use coarse::CoarseQuery;
 use controller::desired::name_imports;
 use optimizer::optimize::{BoundPath, BoundSelect, Execution, SelectExec, SelectPath, row_by_row};
 use past::plan_for_past;
@@ -77,6 +79,8 @@ pub(crate) struct Budget {
     pub recorder: Option<Arc<Recorder>>,
     /// See [`Params::fetch_rows`].
     pub fetch_rows: Option<u64>,
+    /// See [`batch_executor::Limits::work_rows_max`].
+    pub work_rows_max: u64,
 }
 
 /// When the rows of a query are computed while they are sent.
@@ -94,6 +98,7 @@ const ANY_ANSWER: Budget = Budget {
     spill_scope: SpillScope::Operators,
     recorder: None,
     fetch_rows: None,
+    work_rows_max: u64::MAX,
 };
 
 /// For the rows of a table that could as well be computed while they are sent.
@@ -104,6 +109,7 @@ const BEFORE_STREAMING: Budget = Budget {
     spill_scope: SpillScope::Nothing,
     recorder: None,
     fetch_rows: None,
+    work_rows_max: u64::MAX,
 };
 
 /// Limits for queries that are computed here because their CLUSTER is unreachable. The interpreter
@@ -116,6 +122,7 @@ const WITHOUT_CLUSTER: Budget = Budget {
     spill_scope: SpillScope::Nothing,
     recorder: None,
     fetch_rows: None,
+    work_rows_max: u64::MAX,
 };
 
 /// For an answer that need not be in memory, unless locks or calls work on its rows.
@@ -131,14 +138,24 @@ fn sent_row_by_row(select: &CompiledSelect) -> Budget {
     }
 }
 
-/// Runs a SELECT at the read point.
+/// Runs the SELECT that is all of `statement` at the read point.
 pub async fn select(
     attempt: &mut Attempt<'_>,
+    statement: &Arc<Prepared>,
     select: &CompiledSelect,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
+    let is_plain = select.effects.is_empty() && select.as_of.is_none();
+    let coarse =
+        is_plain.then(|| CoarseQuery::begin(attempt.txn, &select.exec, Some(statement), point));
     let rows = select_set(attempt, select, params, point, "SELECT").await?;
+    if let Some(coarse) = coarse.flatten() {
+        let finishing = finishing(attempt.context, select, params, point.ts)?;
+        let finishing = finishing.as_ref().unwrap_or(&select.exec.finishing);
+        let answer = rows.is_in_memory().then(|| rows.remaining().iter());
+        coarse.end(attempt, (finishing, params), answer, point);
+    }
     Ok(Output::Rows(rows))
 }
 

@@ -73,6 +73,11 @@ pub trait Relations {
         1
     }
 
+    /// Whether a scan costs more than its time, because a commit then depends on the whole table.
+    fn records_visits(&self) -> bool {
+        false
+    }
+
     /// Opens an index. This must be cheap: work such as sorting waits for the first read.
     fn open<'a>(&'a self, _id: GlobalId, _index: usize) -> Result<OpenedIndex<'a>, SqlError> {
         Ok(OpenedIndex::Unavailable)

@@ -131,8 +131,10 @@ impl<'q> Query<'q> {
             let unrestricted = waiting.iter().filter(|at| !has_keys(**at));
             let unrestricted: Vec<usize> = unrestricted.copied().collect();
             // An input that selects its own rows can be computed first, and spare the others their scans.
-            let may_scan = self.env.paths != PathChoice::Indexes
-                || !unrestricted.iter().any(|at| selects_by_value(&plans[*at]));
+            let avoids_scans =
+                self.env.paths == PathChoice::Indexes || self.env.relations.records_visits();
+            let may_scan =
+                !avoids_scans || !unrestricted.iter().any(|at| selects_by_value(&plans[*at]));
             if !unrestricted.is_empty()
                 && self.gather_one(&mut read, &unrestricted, classes, may_scan)?
             {

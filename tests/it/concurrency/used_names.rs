@@ -51,6 +51,24 @@ fn a_block_does_not_move_to_other_meanings_of_its_names() {
 }
 
 #[test]
+fn a_block_does_not_commit_to_a_table_that_a_swap_has_taken_away() {
+    run(async {
+        let node = Node::start();
+        let setup = "create schema live; create table live.purse (n int); create schema next; \
+                     create schema other; create table log (n int)";
+        let (a, b) = (node.sql_after(setup).await, node.sql().await);
+        let swap = "alter schema live swap with next; table next.purse";
+        let insert = "insert into live.purse values (1)";
+        assert_eq!(interleaved(&a, &b, [insert, swap, "select"]).await, "40001");
+        let (insert, swap) = (
+            "insert into log values (1)",
+            "alter schema live swap with other",
+        );
+        assert_eq!(interleaved(&a, &b, [insert, swap, "select"]).await, OK);
+    });
+}
+
+#[test]
 fn a_name_that_a_function_has_looked_up_must_only_keep_its_meaning() {
     run(async {
         let node = Node::start();

@@ -2,6 +2,7 @@
 //! truncating the table.
 
 use crate::query::bind_reads;
+use crate::query::coarse::CoarseQuery;
 use crate::query::written::{WrittenRows, read_written};
 use crate::transaction::claims::WriteKind;
 use crate::transaction::claims::lock_table;
@@ -39,7 +40,19 @@ pub(super) async fn written_rows(
         || attempt.txn.current().is_in_round();
     let shard = item.shard().filter(|_| !needs_all);
     let bytes_max = shard.and_then(|shard| super::load::threshold(attempt, dml, point, shard));
-    read_written(attempt, &dml.exec, &dml.order_by, params, point, bytes_max).await
+    let is_plain = !dml.finds_locked && dml.order_by.is_empty();
+    let coarse = is_plain.then(|| CoarseQuery::begin(attempt.txn, &dml.exec, None, point));
+    let rows = read_written(attempt, &dml.exec, &dml.order_by, params, point, bytes_max).await?;
+    if let Some(coarse) = coarse.flatten() {
+        let answer = match &rows {
+            WrittenRows::Few(rows) if rows.iter().all(|(_, diff)| *diff == 1) => {
+                Some(rows.iter().map(|(row, _)| row))
+            }
+            WrittenRows::Few(_) | WrittenRows::Many(_) => None,
+        };
+        coarse.end(attempt, (&dml.exec.finishing, params), answer, point);
+    }
+    Ok(rows)
 }
 
 /// Whether the statement may change more than fits into a round.

@@ -1,5 +1,5 @@
-//! Moves a block to this node's latest state, although the checks of its locking queries fail
-//! there.
+//! Moves a block to this node's latest state, although the checks of its locking or
+//! [coarse](super::coarse) queries fail there.
 //!
 //! The predicates that a query records may cover more rows than its conditions: LIKE records none,
 //! for example. So a failed check only shows that the answer may have changed. The query is
@@ -7,17 +7,29 @@
 //! earlier ones.
 
 use super::plan_read::PlanRead;
-use super::{ANY_ANSWER, finish};
+use super::{ANY_ANSWER, Budget, finish};
+use crate::prepare::{Sources, preparer};
 use crate::transaction::conflict;
 use crate::transaction::refresh::{RefreshError, keeps_definitions, refresh};
 use fault_injection::Bug;
+use plan::Finishing;
 use repr::Row;
 use repr::SqlError;
 use session::Attempt;
 use session::adapter::read_point::{ReadPoint, latest_state};
+use session::statement::compiled::{Compiled, CompiledSelect};
+use session::statement::prepared::Prepared;
 use session::transaction::failure::Failure;
-use session::transaction::reads::{Reads, RepeatableQuery};
+use session::transaction::reads::{Reads, RepeatableQuery, Repetition};
 use session::transaction::{Transaction, TransactionBlock};
+use std::sync::Arc;
+
+/// For a query that has been quick. Its plan on tables may not be.
+const FEW_ROWS: Budget = Budget {
+    work_rows_max: 100_000,
+    has_clusters: false,
+    ..ANY_ANSWER
+};
 
 /// Moves the transaction past the commits of those whose locks it has got.
 pub async fn advance(attempt: &mut Attempt<'_>) -> Result<(), RefreshError> {
@@ -84,10 +96,27 @@ async fn repeat(
         params,
         settings_hash,
         answer: _,
+        repetition,
     } = query;
     if *settings_hash != attempt.context.hash {
         return Err(SqlError::conflict().into());
     }
+    let on_tables = match repetition {
+        Repetition::OnTables(statement) => Some(plan_on_tables(attempt, statement)?),
+        Repetition::Complete | Repetition::Bounded => None,
+    };
+    let (exec, finishing) = match &on_tables {
+        // The plan may have its columns in other places.
+        Some(select) => (
+            &select.exec,
+            &Finishing {
+                limit: finishing.limit,
+                offset: finishing.offset,
+                ..Finishing::clone(&select.exec.finishing)
+            },
+        ),
+        None => (exec, finishing),
+    };
     let own = std::mem::replace(
         attempt.txn,
         Transaction::new(TransactionBlock::Explicit, false),
@@ -101,13 +130,35 @@ async fn repeat(
         finishing,
         point,
         as_of: None,
-        budget: &ANY_ANSWER,
+        budget: match repetition {
+            Repetition::Complete => &ANY_ANSWER,
+            Repetition::Bounded | Repetition::OnTables(_) => &FEW_ROWS,
+        },
     };
     let rows = read.rows(attempt, params).await;
     // The first run has changed the settings that the query asks for.
     attempt.context.settings.take_asked();
     let answer = finish(attempt, exec, finishing, rows?)?.in_memory()?;
     Ok((answer, attempt.txn.reads_mut().close_scope(scope)))
+}
+
+/// Plans a query with the catalog at which it has run.
+fn plan_on_tables(
+    attempt: &Attempt<'_>,
+    statement: &Prepared,
+) -> Result<Arc<CompiledSelect>, Failure> {
+    let txn = &*attempt.txn;
+    let point = txn.snapshot().read_point().filter(|point| {
+        txn.catalog_changes().ops().is_empty()
+            && point.state.catalog().version == statement.catalog_version
+    });
+    let point = point.ok_or_else(SqlError::conflict)?;
+    let (planned, is_volatile) =
+        preparer(attempt).plan(point, statement.source.clone(), Sources::Tables)?;
+    match planned.compiled {
+        Compiled::Select(select) if !is_volatile && !select.exec.reads_time() => Ok(select),
+        _ => Err(SqlError::conflict().into()),
+    }
 }
 
 fn is_same_answer(query: &RepeatableQuery, answer: &[Row]) -> bool {

@@ -9,27 +9,44 @@ use catalog::predicate::{Comparison, Operator, Predicate};
 use repr::{Datum, Row, RowRef, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 /// After more visits, only the conditions of the query describe its rows.
 const VISITS_MAX: usize = 500;
 
 /// The visits of some tables. A table is removed when it is read in any other way.
-pub(super) struct IndexReads(Mutex<BTreeMap<ShardId, Vec<Predicate>>>);
+pub(super) struct IndexReads {
+    tables: Mutex<BTreeMap<ShardId, Vec<Predicate>>>,
+    are_coarse: AtomicBool,
+}
 
 impl IndexReads {
     pub fn of(tables: impl Iterator<Item = ShardId>) -> Option<IndexReads> {
         let tables: BTreeMap<_, _> = tables.map(|shard| (shard, vec![])).collect();
-        (!tables.is_empty()).then(|| IndexReads(Mutex::new(tables)))
+        (!tables.is_empty()).then(|| IndexReads {
+            tables: Mutex::new(tables),
+            are_coarse: AtomicBool::new(false),
+        })
     }
 
     pub fn note_scan(&self, shard: ShardId) {
         self.note(shard, Vec::new);
     }
 
+    /// Notes a visit of keys that no predicate describes. It counts as a scan.
+    pub fn note_coarse(&self, shard: ShardId) {
+        self.are_coarse.store(true, Ordering::Relaxed);
+        self.note_scan(shard);
+    }
+
+    pub fn are_coarse(&self) -> bool {
+        self.are_coarse.load(Ordering::Relaxed)
+    }
+
     /// The query has failed or goes on later, so its visits say nothing about any table.
     pub fn note_unfinished(&self) {
-        self.0
+        self.tables
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clear();
@@ -70,7 +87,7 @@ impl IndexReads {
     }
 
     fn note(&self, shard: ShardId, clauses: impl FnOnce() -> Vec<Vec<Comparison>>) {
-        let mut tables = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tables = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(visits) = tables.get_mut(&shard) else {
             return;
         };
@@ -84,7 +101,10 @@ impl IndexReads {
 
     /// The tables that were read through indexes, and only so.
     pub fn finish(self) -> impl Iterator<Item = (ShardId, Vec<Predicate>)> {
-        let tables = self.0.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let tables = self
+            .tables
+            .into_inner()
+            .unwrap_or_else(PoisonError::into_inner);
         let visited = tables.into_iter().filter(|(_, visits)| !visits.is_empty());
         visited.map(|(shard, visits)| (shard, merged(visits)))
     }

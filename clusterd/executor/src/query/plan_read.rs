@@ -142,7 +142,7 @@ impl PlanRead<'_> {
             budget,
             demand: budget.demand(wanted, finishing),
             visits,
-            work_rows_max: u64::MAX,
+            work_rows_max: budget.work_rows_max,
         };
         let rows = run.rows(attempt, point, as_of).await;
         if let (Err(_), Some(visits)) = (&rows, visits) {

@@ -143,6 +143,9 @@ pub(super) fn watch_indexes(
 /// Narrows the reads of a query, which are those of `scope`, to the ranges that it has visited.
 pub(super) fn narrow(txn: &mut Transaction, scope: ReadScope, visits: IndexReads) {
     let mut reads = txn.reads_mut().close_scope(scope);
+    if visits.are_coarse() {
+        reads.note_coarse();
+    }
     for (shard, visited) in visits.finish() {
         reads.restrict(shard, &visited);
     }

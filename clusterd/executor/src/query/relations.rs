@@ -313,6 +313,10 @@ impl Relations for GatewayRelations<'_> {
         }
     }
 
+    fn records_visits(&self) -> bool {
+        self.reads.visits.is_some()
+    }
+
     fn random_cost(&self, id: GlobalId) -> u64 {
         let cache_bytes = self.session.adapter.env().files().config().cache_bytes;
         match self

@@ -84,11 +84,11 @@ impl<'a> TableIndexReader<'a> {
         self.shard.read(CoveredBy::QueryPlan)
     }
 
-    /// The recorder for a visit of some keys. Any other visit is noted here as a scan.
+    /// The recorder for a visit of some keys. Any other visit is noted here.
     fn visits(&self) -> Option<&IndexReads> {
         let visits = self.reads.visits?;
         if !self.has_plain_keys {
-            visits.note_scan(self.shard.id());
+            visits.note_coarse(self.shard.id());
             return None;
         }
         Some(visits)
@@ -188,7 +188,7 @@ impl OpenIndex for TableIndexReader<'_> {
 
     fn search(&self, search: Search<'_>, sink: RowSink<'_>) -> Result<Next> {
         if let Some(visits) = self.reads.visits {
-            visits.note_scan(self.shard.id());
+            visits.note_coarse(self.shard.id());
         }
         let (reader, cancel) = (self.reader()?, self.reads.cancel);
         let go_on = || cancel.check().is_ok();

@@ -1,5 +1,5 @@
 //! COMMIT. It is here because a block may have to run statements again first: all of them for a
-//! newer catalog ([`super::replay`]), or its locking queries for newer rows
+//! newer catalog ([`super::replay`]), or some of its queries for newer rows
 //! ([`executor::query::advance`]).
 
 use crate::run::replay::{notice_changed_rights, plan_again};
@@ -109,7 +109,7 @@ pub(super) async fn commit_once(attempt: &mut Attempt<'_>) -> Result<(), Failure
 }
 
 async fn commit_without_effects(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
-    if attempt.txn.reads().locking_count() > 0 {
+    if attempt.txn.reads().separate_count() > 0 {
         Box::pin(check_passed_changes(attempt)).await?;
     }
     if attempt.txn.snapshot().has_older_catalog() {
@@ -134,6 +134,8 @@ struct RevalidatingCommit {
     /// The transaction as it was sent; `None` if it is too large to be copied.
     kept: Option<Transaction>,
     turns: u32,
+    /// Whether the block has repeated its queries without closing gates.
+    has_repeated: bool,
     gates: u32,
     /// The table over which the last attempt has conflicted.
     changed: Option<ShardId>,
@@ -174,6 +176,7 @@ impl Retryable for &mut RevalidatingCommit {
         if let Failure::Conflict(lost) = failure {
             self.lost = Some(lost);
         }
+        let is_known_here = matches!(failure, Failure::Locking(_));
         let changed = match (failure, self.kept.take()) {
             (Failure::Queued(_), _) => None,
             (Failure::Locking(LockRetry::Changed(shard)), _) => Some(shard),
@@ -194,12 +197,21 @@ impl Retryable for &mut RevalidatingCommit {
         if !tables.contains(&shard) || self.gates == GATES_MAX {
             return Err(conflict::at_commit(&session.attempt(), shard));
         }
-        (self.gates, self.changed) = (self.gates + 1, Some(shard));
+        self.changed = Some(shard);
+        // The reads of the repetition may be so narrow that no writer has to wait.
+        if !std::mem::replace(&mut self.has_repeated, true) {
+            return Ok(if is_known_here {
+                Retry::Stale
+            } else {
+                Retry::CatchUp
+            });
+        }
+        self.gates += 1;
         Ok(Retry::Gates(tables))
     }
 }
 
-/// A table of a locking query whose checks already fail on this node, so that sending the commit is
+/// A table of a repeatable query whose checks already fail on this node, so that sending the commit is
 /// of no use.
 fn outdated_table(attempt: &Attempt<'_>) -> Option<ShardId> {
     let (point, latest) = (

@@ -135,7 +135,7 @@ pub(super) async fn execute(
     let run = async {
         Ok(match authorized {
             Compiled::Select(select) => {
-                match query::select(attempt, select, params, &point).await {
+                match query::select(attempt, &current, select, params, &point).await {
                     Err(Failure::Sql(error)) if does_without_cluster(attempt.context, &error) => {
                         Box::pin(query::select_without_cluster(
                             attempt, &current, params, &point, error,

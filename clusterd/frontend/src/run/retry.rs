@@ -48,6 +48,8 @@ pub(super) trait Retryable {
 pub(super) enum Retry {
     /// The next attempt only needs a newer read point.
     Stale,
+    /// The next attempt needs the commit that the last one has lost to, but takes no read point.
+    CatchUp,
     Locking(LockRetry),
     /// Wait behind the statements that change the same data, and share a commit with them if
     /// `joins_round`.
@@ -94,6 +96,7 @@ async fn prepare(attempt: &mut Attempt<'_>, retry: Retry) -> Result<Option<Queue
     }
     match retry {
         Retry::Stale => {}
+        Retry::CatchUp => drop(attempt.adapter.read_points().join().await?),
         Retry::Locking(why) => wait_and_advance(attempt, why).await?,
         Retry::Turn { of, joins_round } => return take_turn(attempt, of, joins_round).await,
         Retry::Gates(tables) => close_gates(attempt, tables).await?,

@@ -12,6 +12,7 @@ mod ranges;
 use crate::adapter::fair::ContentionKey;
 use crate::adapter::read_point::ReadPoint;
 use crate::statement::params::Params;
+use crate::statement::prepared::Prepared;
 use catalog::predicate::{Predicate, RowSelection};
 use optimizer::optimize::{SelectExec, UsedColumns};
 use plan::Finishing;
@@ -99,10 +100,12 @@ pub struct Reads {
     ranges: BTreeMap<ShardId, Ranges>,
     definitions: BTreeMap<GlobalId, u64>,
     catalog: bool,
-    locking: Vec<LockingRead>,
+    separate: Vec<SeparateRead>,
+    /// A query has visited keys that no predicate describes.
+    are_coarse: bool,
 }
 
-/// A locking query with its answer. Its predicates may cover more rows than it has, so if their
+/// A query with its answer. Its predicates may cover more rows than it has, so if their
 /// checks fail, the query is repeated: the same answer shows that nothing relevant has changed.
 #[derive(Debug)]
 pub struct RepeatableQuery {
@@ -112,12 +115,24 @@ pub struct RepeatableQuery {
     /// The query can be repeated only with the same settings, such as the time zone.
     pub settings_hash: u64,
     pub answer: Vec<Row>,
+    pub repetition: Repetition,
 }
 
-/// The reads of one locking query, which are kept apart because they may still be replaced or
+/// How a query is repeated.
+#[derive(Debug)]
+pub enum Repetition {
+    /// By its plan, however long that takes.
+    Complete,
+    /// By its plan, unless that handles many rows.
+    Bounded,
+    /// As [`Repetition::Bounded`], by a plan of the statement that reads tables instead of views.
+    OnTables(Arc<Prepared>),
+}
+
+/// The reads of one query, which are kept apart because they may still be replaced or
 /// dropped.
 #[derive(Clone, Debug)]
-struct LockingRead {
+struct SeparateRead {
     /// `None` if the query cannot be repeated.
     query: Option<Arc<RepeatableQuery>>,
     reads: Reads,
@@ -179,9 +194,9 @@ impl ReadSet {
         self.add_without_rows(reads, why);
     }
 
-    /// Adds the reads of a locking query that can be repeated, or that may be a queue read of the
+    /// Adds the reads of a query that can be repeated, or that may be a queue read of the
     /// `taken` rows. The reads of these rows themselves are not part of `reads`.
-    pub fn add_locking(
+    pub fn add_separate(
         &mut self,
         query: Option<RepeatableQuery>,
         taken: Vec<TakenRows>,
@@ -191,7 +206,7 @@ impl ReadSet {
         let innermost = self.innermost();
         innermost.definitions.append(&mut reads.definitions);
         innermost.catalog |= reads.catalog;
-        innermost.locking.push(LockingRead {
+        innermost.separate.push(SeparateRead {
             query: query.map(Arc::new),
             reads,
             answered_at,
@@ -199,40 +214,40 @@ impl ReadSet {
         });
     }
 
-    fn locking(&self) -> impl Iterator<Item = &LockingRead> {
-        self.all().flat_map(|reads| &reads.locking)
+    fn separate(&self) -> impl Iterator<Item = &SeparateRead> {
+        self.all().flat_map(|reads| &reads.separate)
     }
 
-    pub fn locking_count(&self) -> usize {
-        self.all().map(|reads| reads.locking.len()).sum()
+    pub fn separate_count(&self) -> usize {
+        self.all().map(|reads| reads.separate.len()).sum()
     }
 
     fn taken_rows(&self) -> impl Iterator<Item = &TakenRows> {
-        self.locking().flat_map(|read| &read.taken)
+        self.separate().flat_map(|read| &read.taken)
     }
 
     /// Drops the reads of the queries whose tables were all used as queues. The others count in full.
     fn settle_queue_reads(&mut self, is_queue: impl Fn(&TakenRows) -> bool) {
         for reads in self.all_mut() {
-            reads.locking.retain_mut(|read| {
+            reads.separate.retain_mut(|read| {
                 let taken = std::mem::take(&mut read.taken);
                 taken.is_empty() || !taken.iter().all(&is_queue)
             });
             // Each check passes over the changed rows, so their number has to stay small.
-            let unrepeatable = reads.locking.extract_if(.., |read| read.query.is_none());
+            let unrepeatable = reads.separate.extract_if(.., |read| read.query.is_none());
             let merged = unrepeatable.reduce(|mut all, read| {
                 all.reads.extend(read.reads);
                 all.answered_at = all.answered_at.min(read.answered_at);
                 all
             });
-            reads.locking.extend(merged);
+            reads.separate.extend(merged);
         }
     }
 
     /// Whether a query that has not filled its LIMIT would have other rows in a later state. That is
     /// harmless only if the query turns out to be a queue read.
     pub fn has_outdated_batch(&self, point: &ReadPoint, later: &State) -> bool {
-        self.locking().any(|read| {
+        self.separate().any(|read| {
             read.taken.iter().any(|taken| !taken.fills_limit) && read.is_outdated(point, later)
         })
     }
@@ -240,7 +255,7 @@ impl ReadSet {
     /// A table in which a locking query would have other rows at the transaction's own read point,
     /// because the transaction has moved while the query might have been a queue read.
     pub fn passed_change(&self, point: &ReadPoint) -> Option<ShardId> {
-        let moved = self.locking().filter(|read| read.answered_at < point.ts);
+        let moved = self.separate().filter(|read| read.answered_at < point.ts);
         let mut checks = moved.flat_map(|read| read.checks(point));
         checks.find_map(|check| match point.state.check(&check) {
             Err(Outcome::Conflict { shard }) => shard,
@@ -254,8 +269,8 @@ impl ReadSet {
             .for_each(|reads| reads.tables.retain(|table| kept.contains(table)));
     }
 
-    fn repeatable(&self) -> impl Iterator<Item = (&LockingRead, &Arc<RepeatableQuery>)> {
-        let binding = self.locking().filter(|read| read.taken.is_empty());
+    fn repeatable(&self) -> impl Iterator<Item = (&SeparateRead, &Arc<RepeatableQuery>)> {
+        let binding = self.separate().filter(|read| read.taken.is_empty());
         binding.filter_map(|read| Some((read, read.query.as_ref()?)))
     }
 
@@ -278,7 +293,7 @@ impl ReadSet {
     /// A query has given its answer again at a later time, with these reads.
     pub fn confirm(&mut self, query: &Arc<RepeatableQuery>, reads: Reads, answered_at: Timestamp) {
         let is_same = |own: &Arc<RepeatableQuery>| Arc::ptr_eq(own, query);
-        let mut all = self.all_mut().flat_map(|reads| &mut reads.locking);
+        let mut all = self.all_mut().flat_map(|reads| &mut reads.separate);
         if let Some(read) = all.find(|read| read.query.as_ref().is_some_and(is_same)) {
             (read.reads, read.answered_at) = (reads, answered_at);
         }
@@ -320,7 +335,7 @@ impl ReadSet {
     /// The tables that were read otherwise than by keys.
     pub fn scanned(&self) -> impl Iterator<Item = &ShardId> {
         self.all()
-            .chain(self.locking().map(|read| &read.reads))
+            .chain(self.separate().map(|read| &read.reads))
             .flat_map(|reads| reads.tables.iter().chain(reads.ranges.keys()))
     }
 
@@ -331,7 +346,7 @@ impl ReadSet {
 
     /// The further conditions of the queries that may still turn out to be queue reads.
     pub(super) fn unsettled_checks(&self, point: &ReadPoint) -> impl Iterator<Item = Check> {
-        let unsettled = self.locking().filter(|read| !read.taken.is_empty());
+        let unsettled = self.separate().filter(|read| !read.taken.is_empty());
         unsettled.flat_map(move |read| read.checks(point))
     }
 
@@ -437,6 +452,15 @@ impl Reads {
         self.add_ranges(shard, ranges.within(visited));
     }
 
+    pub fn note_coarse(&mut self) {
+        self.are_coarse = true;
+    }
+
+    /// Whether the reads of one query cover far more rows than it has visited.
+    pub fn are_coarse(&self) -> bool {
+        self.are_coarse
+    }
+
     /// Makes the reads of a table cover all columns of their rows.
     pub fn use_all_columns(&mut self, shard: ShardId) {
         let keys = self.keys.iter_mut().filter(|((of, ..), _)| *of == shard);
@@ -454,15 +478,17 @@ impl Reads {
             ranges,
             definitions,
             catalog,
-            locking,
+            separate,
+            are_coarse,
         } = other;
+        self.are_coarse |= are_coarse;
         self.tables.extend(tables);
         keys.into_iter()
             .for_each(|(key, columns)| self.add_key(key, columns));
         self.existing_keys.extend(existing_keys);
         self.definitions.extend(definitions);
         self.catalog |= catalog;
-        self.locking.extend(locking);
+        self.separate.extend(separate);
         for (shard, ranges) in ranges {
             self.add_ranges(shard, ranges);
         }
@@ -507,9 +533,9 @@ impl Reads {
 
     /// The conditions under which the rows are still as they were at `point`.
     pub fn checks(&self, point: &ReadPoint) -> impl Iterator<Item = Check> {
-        let binding = self.locking.iter().filter(|read| read.taken.is_empty());
-        let locking = binding.flat_map(move |read| read.checks(point));
-        self.own_checks(point, point.ts).chain(locking)
+        let binding = self.separate.iter().filter(|read| read.taken.is_empty());
+        let separate = binding.flat_map(move |read| read.checks(point));
+        self.own_checks(point, point.ts).chain(separate)
     }
 
     fn own_checks(&self, point: &ReadPoint, since: Timestamp) -> impl Iterator<Item = Check> {
@@ -545,7 +571,7 @@ impl Reads {
     }
 }
 
-impl LockingRead {
+impl SeparateRead {
     fn checks(&self, point: &ReadPoint) -> impl Iterator<Item = Check> {
         self.reads.own_checks(point, self.answered_at)
     }

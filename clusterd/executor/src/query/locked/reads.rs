@@ -12,6 +12,7 @@
 //! exist, and if the query uses other columns, it locks as FOR SHARE.
 
 use super::Table;
+use crate::query::coarse::REPEATABLE_MAX;
 use catalog::Catalog;
 use catalog::lock_mode::RowLockMode;
 use fault_injection::Bug;
@@ -24,12 +25,12 @@ use session::adapter::read_point::ReadPoint;
 use session::context::Context;
 use session::statement::params::Params;
 use session::transaction::Transaction;
-use session::transaction::reads::{Read, Reads, RepeatableQuery, TakenRows, UncheckedRead};
+use session::transaction::reads::{
+    Read, Reads, RepeatableQuery, Repetition, TakenRows, UncheckedRead,
+};
 use session::transaction::row_access::{CoveredBy, RowAccess};
 use std::collections::BTreeSet;
 
-/// A transaction keeps at most this many queries for repeating them.
-const REPEATABLE_MAX: usize = 100;
 /// Further queries with LIMIT are no queue reads.
 const UNSETTLED_MAX: usize = 10_000;
 
@@ -105,7 +106,7 @@ impl<'a> LockingQuery<'a> {
         let skips = selection == RowChoice::SkipsLocked;
         let takes_first_rows = !is_lookup
             && selection != RowChoice::All
-            && txn.reads().locking_count() < UNSETTLED_MAX;
+            && txn.reads().separate_count() < UNSETTLED_MAX;
         let is_queue = |table: &&Table<'_>| {
             (skips || takes_first_rows && table.mode >= RowLockMode::NoKeyUpdate)
                 && table.key.is_some()
@@ -192,6 +193,7 @@ impl<'a> LockingQuery<'a> {
             params: params.clone(),
             settings_hash,
             answer: rows.to_vec(),
+            repetition: Repetition::Complete,
         };
         // Other parts of the statement read these rows by their keys, and record nothing.
         if txn.current().pending().is_some() {
@@ -204,7 +206,7 @@ impl<'a> LockingQuery<'a> {
             Recording::Repeatable => {
                 return txn
                     .reads_mut()
-                    .add_locking(Some(repeatable()), vec![], reads, point.ts);
+                    .add_separate(Some(repeatable()), vec![], reads, point.ts);
             }
             Recording::Existence => {
                 // The commit checks existence before it applies the transaction's own rows.
@@ -231,7 +233,7 @@ impl<'a> LockingQuery<'a> {
                     taken.retain(|of| queues.contains(&of.shard));
                     let query = can_repeat(txn, self.exec, tables, point).then(repeatable);
                     txn.reads_mut()
-                        .add_locking(query, taken, of_queues, point.ts);
+                        .add_separate(query, taken, of_queues, point.ts);
                 }
             }
         }
@@ -314,7 +316,7 @@ fn can_repeat(
             .any(|table| table.shard == *shard && is_only_use(table))
     };
     txn.status().is_block()
-        && txn.reads().locking_count() < REPEATABLE_MAX
+        && txn.reads().separate_count() < REPEATABLE_MAX
         && !txn.has_own(&exec.shards, point)
         && !exec
             .depends_on
