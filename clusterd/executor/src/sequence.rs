@@ -418,11 +418,11 @@ async fn take_numbers(
     attempt.txn.status().check_writable("nextval()")?;
     let (item, sequence) = find_sequence(catalog, id)?;
     check_decided(attempt.txn, id)?;
-    if speculation::has_deferred_locks(attempt) {
-        // The earlier holders of these locks may still draw.
-        Box::pin(speculation::take_deferred_locks(attempt)).await?;
-    }
     let Some(reply) = attempt.adapter.sequences().take(id, wanted as u64) else {
+        if speculation::has_deferred_locks(attempt) {
+            // The earlier holders of these locks may still draw.
+            Box::pin(speculation::take_deferred_locks(attempt)).await?;
+        }
         let drawn = draw_at_leader(attempt.adapter, attempt.numbers_mut(), item, sequence);
         return Box::pin(drawn).await;
     };

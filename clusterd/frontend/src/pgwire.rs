@@ -519,17 +519,23 @@ impl Connection {
         Ok(())
     }
 
+    /// Begins a request of all `buffered` bytes if the next message has arrived after the last request.
+    fn note_arrival(&mut self, length: usize, buffered: usize) {
+        if self.arrived_bytes < length {
+            self.session.request_mut().begin();
+            self.arrived_bytes = buffered;
+        }
+    }
+
     /// Removes the next message from the input, if all of it has arrived.
     fn take_message(&mut self) -> std::result::Result<Option<Message>, CloseReason> {
         let (encoding, buffered) = (self.session.settings().client_encoding(), self.input.len());
         let Some(message) = frame::next_message(&mut self.input, encoding)? else {
             return Ok(None);
         };
-        let left = self.arrived_bytes.checked_sub(buffered - self.input.len());
-        self.arrived_bytes = left.unwrap_or_else(|| {
-            self.session.request_mut().begin();
-            self.input.len()
-        });
+        let length = buffered - self.input.len();
+        self.note_arrival(length, buffered);
+        self.arrived_bytes -= length;
         // The message that ends a COPY counts as a further request, like one after a statement.
         let is_copy = matches!(message, Message::CopyData(_) | Message::CopyDone);
         let has_more = is_copy || !frame::ends_with_statement(&self.input);
@@ -629,9 +635,14 @@ impl Connection {
         let several = statements.len() > 1;
         self.send_notices()?;
         let mut statements = StatementSequence::new(statements);
-        while let Some(statement) =
-            (statements.next(&mut self.session, self.writer.position())).await
-        {
+        loop {
+            let statement = match statements
+                .next(&mut self.session, self.writer.position())
+                .await
+            {
+                Ok(Some(statement)) => statement,
+                ended => return Ok(ended.map(drop)),
+            };
             if several {
                 begin_pipeline(&mut self.session.attempt());
             }
@@ -654,7 +665,6 @@ impl Connection {
                 }
             }
         }
-        Ok(Ok(()))
     }
 
     /// Sends the result of one statement.

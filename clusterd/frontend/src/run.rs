@@ -95,7 +95,7 @@ async fn run_speculatively(
     prepared: &Arc<Prepared>,
     params: &Params,
 ) -> Result<Output> {
-    if !speculation::begin(session).await {
+    if !speculation::begin(session).await? {
         return run_nested(session, Arc::clone(prepared), params).await;
     }
     loop {
@@ -141,6 +141,7 @@ async fn run_nested(
                 .await
         }
     };
+    session.txn_mut().current_mut().set_speculative(false);
     let result = match result {
         Ok(output) if session.durable_locks().has_void() => {
             let given_back = Box::pin(advisory::release_unused_locks(&mut session.attempt())).await;

@@ -128,7 +128,10 @@ async fn run_statements(session: &mut Session, text: &str) -> Result<Vec<Output>
     let several = statements.len() > 1;
     let mut statements = StatementSequence::new(statements);
     let (mut outputs, mut memory) = (vec![], ResultMemory::default());
-    while let Some(statement) = statements.next(session, outputs.len()).await {
+    while let Some(statement) = statements
+        .next(session, (outputs.len(), memory.bytes()))
+        .await?
+    {
         if several && outputs.is_empty() {
             begin_pipeline(&mut session.attempt());
         }
@@ -139,7 +142,10 @@ async fn run_statements(session: &mut Session, text: &str) -> Result<Vec<Output>
         });
         match statements.end_statement(session, done, false).await {
             Step::Continue => {}
-            Step::Discard(start) => outputs.truncate(start),
+            Step::Discard((count, bytes)) => {
+                outputs.truncate(count);
+                memory.return_to(bytes);
+            }
             Step::Fail(error, _) => return Err(error),
         }
     }

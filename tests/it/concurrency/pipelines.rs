@@ -82,7 +82,11 @@ fn a_hundred_statements_share_their_round_trips_and_leave_no_gaps() {
         mesh.relay().set_all(Link::default().delay(ROUND_TRIP / 2));
         let updates = Vec::from_iter((1..=100).flat_map(|key| unnamed(&add(key))));
         let inserts = unnamed("insert into numbered (v) values (1)").repeat(100);
-        for before in ["", "begin", "begin isolation level read committed"] {
+        for before in [
+            "",
+            "begin",
+            "set clusterd.isolation = 'read committed'; begin",
+        ] {
             for messages in [&updates, &inserts] {
                 raw.query(before).expect("an answer");
                 let began = Instant::now();
@@ -149,6 +153,29 @@ fn a_pipeline_that_meets_a_lock_or_an_error_answers_each_message_once() {
         must(&holder, "rollback").await;
         assert_eq!(column(&holder, "select sum(v) from t").await, "15");
         assert_eq!(column(&holder, "select count(*) from pg_locks").await, "0");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_pipeline_may_write_more_than_its_session_can_hold() {
+    run(async {
+        let (mesh, _dir) = form(3).await;
+        let (_, follower) = places(&mesh).await;
+        let mut raw = connect(&mesh, follower);
+        let setup = "create table wide (v text); set clusterd.memory_limit = '32MB'";
+        assert_eq!(summary(&raw.query(setup).expect("an answer")), (2, vec![]));
+        raw.query("begin").expect("an answer");
+        let inserts = unnamed("insert into wide values (repeat('x', 100000))").repeat(10);
+        for _ in 0..50 {
+            assert_eq!(summary(&pipeline(&mut raw, &inserts)), (10, vec![]));
+        }
+        assert_eq!(
+            summary(&raw.query("commit").expect("an answer")),
+            (1, vec![])
+        );
+        let sql = mesh.sql(follower).await.expect("a session");
+        assert_eq!(column(&sql, "select count(*) from wide").await, "500");
     });
 }
 
@@ -240,9 +267,10 @@ fn random_request(random: &mut StdRng) -> Request {
 }
 
 fn random_statement(random: &mut StdRng) -> String {
-    const OTHERS: [&str; 10] = [
+    const OTHERS: [&str; 11] = [
         "begin",
-        "begin isolation level read committed",
+        "begin read only",
+        "set clusterd.isolation = 'read committed'",
         "commit",
         "savepoint s",
         "rollback to s",

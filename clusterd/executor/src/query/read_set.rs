@@ -115,7 +115,7 @@ fn remember_definitions(txn: &mut Transaction, exec: &SelectExec) {
 /// Whether the commit checks the reads of queries. A single SELECT commits nothing.
 pub(super) fn checks_reads(txn: &Transaction) -> bool {
     txn.records_reads()
-        && txn.may_write()
+        && (txn.may_write() || txn.current().is_speculative())
         && (!txn.status().is_single() || txn.current().is_writing())
 }
 

@@ -15,6 +15,7 @@ use crate::transaction::locks::{self, check_definitions};
 use crate::transaction::refresh::refresh;
 use crate::transaction::snapshot::{confirmation, local_read_point};
 use fault_injection::Bug;
+use planner::statement::SequenceCalls;
 use repr::SqlError;
 use repr::error::Result;
 use session::Attempt;
@@ -52,6 +53,7 @@ pub fn may_skip_read_point(attempt: &Attempt<'_>) -> bool {
             .is_confirmed(|| attempt.adapter.host().clock.now())
         && !attempt.request().is_cautious()
         && !attempt.durable_locks().any()
+        && !attempt.txn.status().is_read_only()
         && attempt.adapter.env().hears_leader()
 }
 
@@ -97,14 +99,15 @@ pub async fn admit(
     let (txn, settings) = (&*attempt.txn, &attempt.context.settings);
     let has_read_point = txn.snapshot().read_point().is_some();
     let begins_block = txn.status().is_block() && !has_read_point;
-    let may_begin = speculation.may_skip_read_point() && !txn.status().is_read_only();
     // Numbers have to be larger than those of the earlier holders of the session's locks.
     let draws_after_locks = speculation.has_deferred_locks()
-        && draws_numbers(&prepared.compiled)
+        && draws_ordered_numbers(attempt, &prepared.compiled)
         && !attempt.numbers().has_unused();
     let goes_on = repeatability == Repeatability::Checked
         && !settings.real_time_recency()
-        && (has_read_point || skips_read_point || begins_block && may_begin)
+        && (has_read_point
+            || skips_read_point
+            || begins_block && speculation.may_skip_read_point())
         && !draws_after_locks
         && !is_due(attempt, speculation);
     if !goes_on {
@@ -118,11 +121,14 @@ pub async fn admit(
     Ok(())
 }
 
-fn draws_numbers(compiled: &Compiled) -> bool {
+fn draws_ordered_numbers(attempt: &Attempt<'_>, compiled: &Compiled) -> bool {
     match compiled {
-        Compiled::With(with) => with.parts().any(draws_numbers),
+        Compiled::With(with) => with
+            .parts()
+            .any(|part| draws_ordered_numbers(attempt, part)),
         Compiled::Select(_) | Compiled::Dml(_) | Compiled::Plan(_) => {
-            compiled.sequence_calls().next().is_some()
+            let mut sequences = compiled.sequence_calls().flat_map(SequenceCalls::sequences);
+            sequences.any(|id| attempt.adapter.sequences().is_ordered(id))
         }
     }
 }

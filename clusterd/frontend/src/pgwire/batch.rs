@@ -30,10 +30,13 @@ struct Batch {
     unnamed_statement: Option<Arc<Prepared>>,
     /// The names of the statements that the batch has prepared.
     prepared: Vec<String>,
+    /// Whether the batch has bound the unnamed portal. An earlier one could not be run again.
+    has_portal: bool,
 }
 
 impl Connection {
-    /// Whether the next message begins a write, for which a batch can save a round trip.
+    /// Whether the next message begins a write, for which a batch can save a round trip. The group is
+    /// asked last, because all sessions share its locks.
     pub(super) fn begins_batch(&self) -> bool {
         let Some((upcoming, ..=BYTES_MAX)) = lookahead::next(&self.input) else {
             return false;
@@ -57,8 +60,11 @@ impl Connection {
     pub(super) async fn run_batch(&mut self) -> Result<bool, CloseReason> {
         self.gather().await?;
         self.send_notices()?;
-        if !speculation::begin(&mut self.session).await {
-            return Ok(false);
+        self.note_arrival(self.input.len(), self.input.len());
+        match speculation::begin(&mut self.session).await {
+            Ok(true) => {}
+            Ok(false) => return Ok(false),
+            Err(error) => return self.extended_error(error).map(|()| true),
         }
         let error = loop {
             let mut batch = Batch {
@@ -66,6 +72,7 @@ impl Connection {
                 answers_start: self.writer.position(),
                 unnamed_statement: self.session.statements().find("").cloned(),
                 prepared: vec![],
+                has_portal: false,
             };
             if let Err(reason) = self.run_messages(&mut batch).await {
                 if self.session.request().speculation().is_some() {
@@ -124,16 +131,13 @@ impl Connection {
     }
 
     async fn run_messages(&mut self, batch: &mut Batch) -> Result<(), CloseReason> {
-        // The portal that an earlier batch has bound could not be run again.
-        let mut is_bound = false;
         while let Some((upcoming, length)) = lookahead::next(&self.input) {
-            is_bound |= matches!(upcoming, Upcoming::Bind { .. });
             let belongs = match upcoming {
                 Upcoming::Parse { .. } | Upcoming::Bind { .. } | Upcoming::DescribeStatement => {
                     batch.messages.is_empty()
                         || batch.messages.len() + length <= BYTES_MAX && !self.writer.is_full()
                 }
-                Upcoming::DescribePortal | Upcoming::Execute => is_bound,
+                Upcoming::DescribePortal | Upcoming::Execute => batch.has_portal,
                 Upcoming::Other => false,
             };
             if !belongs || self.skip_to_sync || self.session.request().speculation().is_none() {
@@ -147,7 +151,10 @@ impl Connection {
                 Message::Parse { name, .. } if self.session.statements().find(name).is_none() => {
                     batch.prepared.push(name.clone());
                 }
-                Message::Bind { statement, .. } => self.announce_repetitions(statement),
+                Message::Bind { statement, .. } => {
+                    batch.has_portal = true;
+                    self.announce_repetitions(statement);
+                }
                 _ => {}
             }
             self.handle(message).await?;
@@ -173,7 +180,9 @@ impl Connection {
     fn take_back(&mut self, batch: &mut Batch) {
         self.writer.truncate(batch.answers_start);
         self.skip_to_sync = false;
-        self.session.close_unnamed();
+        if batch.has_portal {
+            self.session.portals_mut().remove("");
+        }
         let statements = self.session.statements_mut();
         for name in &batch.prepared {
             statements.remove(name);

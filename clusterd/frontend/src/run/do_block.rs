@@ -127,7 +127,10 @@ async fn run_outermost(
     } else {
         Next::Continue
     };
-    let speculates = speculation::begin(session).await;
+    let speculates = match speculation::begin(session).await {
+        Ok(speculates) => speculates,
+        Err(error) => return (Err(error), false),
+    };
     loop {
         begin_pipeline(&mut session.attempt());
         let mut frame = Frame {

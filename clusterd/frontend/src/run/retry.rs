@@ -122,6 +122,10 @@ async fn wait_and_advance(attempt: &mut Attempt<'_>, why: LockRetry) -> Result<(
         LockRetry::Outdated => {}
     }
     notice_changed_rights(attempt);
+    if attempt.txn.depends_on_catalog() {
+        // The savepoint of a speculation would keep the block at its catalog.
+        speculation::end(attempt).await?;
+    }
     follow_altered_tables(attempt)
         .await
         .map_err(Failure::into_error)?;

@@ -9,6 +9,7 @@ use crate::run::commit::commit_once;
 use crate::run::rollback::undo_subtransaction;
 use executor::query::advance::advance_if_harmless;
 use executor::transaction::block::fail_transaction;
+use executor::transaction::load::spill_writes;
 use executor::transaction::locks;
 use executor::transaction::savepoint::begin_subtransaction;
 use executor::transaction::speculation::{
@@ -45,33 +46,35 @@ pub(crate) enum Next {
 }
 
 /// Returns whether a speculation has begun, which the caller then has to conclude.
-pub(crate) async fn begin(session: &mut Session) -> bool {
+pub(crate) async fn begin(session: &mut Session) -> Result<bool> {
     // The rollback of an implicit transaction would close portals that were bound before.
     let loses_portals = session.txn().status().is_single() && session.portals().has_named();
     let mut attempt = session.attempt();
+    // A block with an open savepoint cannot follow other sessions' changes of the catalog.
     if attempt.request().has_speculation()
         || attempt.txn.status().has_failed()
+        || attempt.txn.depends_on_catalog()
         || loses_portals
         || !is_worthwhile(&attempt)
     {
-        return false;
+        return Ok(false);
     }
     let skips = attempt.txn.needs_read_point()
-        && !attempt.txn.depends_on_catalog()
         && may_skip_read_point(&attempt)
         && has_own_commit(&attempt).await;
-    // Without memory for the savepoint, the statements run as usual.
-    let Ok(start) = mark(&mut attempt) else {
-        return false;
-    };
+    let start = mark(&mut attempt).inspect_err(|_| fail_transaction(&mut attempt))?;
     let speculation = Speculation::new(start, skips, attempt.adapter.host().clock.now());
     attempt.request_mut().set_speculation(Box::new(speculation));
-    true
+    Ok(true)
 }
 
 fn mark(attempt: &mut Attempt<'_>) -> Result<SessionMark> {
     let mut block = None;
     if attempt.txn.status().is_block() {
+        if let Some(point) = attempt.txn.snapshot().read_point().cloned() {
+            // Statements spill only the writes since the newest savepoint.
+            spill_writes(attempt, &point)?;
+        }
         begin_subtransaction(attempt, SAVEPOINT)?;
         block = Some(attempt.txn.mark());
     }
@@ -158,7 +161,6 @@ fn ends_request(error: &SqlError) -> bool {
 }
 
 fn keep(attempt: &mut Attempt<'_>) {
-    attempt.txn.current_mut().set_speculative(false);
     let speculation = attempt.request_mut().take_speculation();
     if let Some(mark) = speculation.and_then(|mut ended| ended.take_block_mark()) {
         attempt.txn.keep_since(mark);
@@ -173,7 +175,6 @@ fn keep(attempt: &mut Attempt<'_>) {
 fn take_back(session: &mut Session) -> Result<Box<Speculation>> {
     let speculation = session.request_mut().take_speculation();
     let mut speculation = speculation.expect("only an open speculation fails");
-    session.txn_mut().current_mut().set_speculative(false);
     let start = speculation.start();
     session.numbers_mut().return_to(start.numbers.clone());
     if !Bug::DiscardedNoticesSent.is_active() {

@@ -32,6 +32,15 @@ impl ResultMemory {
         }
     }
 
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Called when the results after the first [`ResultMemory::bytes`] have been discarded.
+    pub fn return_to(&mut self, bytes: usize) {
+        self.bytes = bytes;
+    }
+
     /// Keeps the memory counted until the last rows of `outputs` are freed.
     pub fn attach(self, outputs: &mut [Output]) {
         for output in outputs.iter_mut().rev() {

@@ -37,18 +37,20 @@ impl<M: Copy> StatementSequence<M> {
     }
 
     /// The next statement. `answers` is the end of the answers so far.
-    pub async fn next(&mut self, session: &mut Session, answers: M) -> Option<Parsed> {
-        let next = self.waiting.pop_front()?;
+    pub async fn next(&mut self, session: &mut Session, answers: M) -> Result<Option<Parsed>> {
+        let Some(next) = self.waiting.pop_front() else {
+            return Ok(None);
+        };
         // Without a write there is no lock to defer, and no commit that replaces the read point.
         let saves_round_trips = is_write(&next.statement)
             && (!self.waiting.is_empty() || session.txn().needs_read_point());
-        if self.speculation.is_none() && saves_round_trips && speculation::begin(session).await {
+        if self.speculation.is_none() && saves_round_trips && speculation::begin(session).await? {
             self.speculation = Some((answers, vec![]));
         }
         if let Some((_, statements)) = &mut self.speculation {
             statements.push(next.clone());
         }
-        Some(next)
+        Ok(Some(next))
     }
 
     /// Called when the statement has ended. `is_full`: its caller has to send the answers soon.
