@@ -195,6 +195,7 @@ scripts! {
     h157_a_lagging_node_answers_nothing_unconfirmed,
     h159_deferred_locks_order_like_others,
     h163_a_gateway_confirms_the_leader_of_five,
+    h164_numbers_drawn_ahead_keep_their_order,
     transactions_wait_for_few_round_trips,
     a_disk_fills_at_each_operation,
     a_lagging_view_gets_a_snapshot_with_parts,
@@ -312,6 +313,7 @@ fn planted_bugs_are_caught() {
         ("h160", "h159"),
         ("h161", "h159"),
         ("h163", "h163"),
+        ("h164", "h164"),
     ];
     let mut passed = std::collections::BTreeSet::new();
     for (bug, row) in bugs {

@@ -448,7 +448,7 @@ async fn draw_at_leader(
     item: &Item,
     sequence: &Sequence,
 ) -> Result<(), Failure> {
-    let draws = numbers.draws(item.id);
+    let draws = numbers.draws(item.id, |id| adapter.sequences().spare_max(id));
     let results = adapter.sequences().draw(draws.clone()).await?;
     for ((id, _), drawn) in draws.into_iter().zip(results) {
         match drawn {

@@ -757,7 +757,6 @@ impl Connection {
     /// Reports an error. In the extended protocol, messages are then ignored until the next Sync.
     fn extended_error(&mut self, error: SqlError) -> std::result::Result<(), CloseReason> {
         fail_transaction(&mut self.session.attempt());
-        self.session.numbers_mut().forget_repetitions();
         self.skip_to_sync = true;
         self.withhold(error)
             .map_or(Ok(()), |error| self.report(error))

@@ -2,14 +2,19 @@
 //! taken.
 //!
 //! A statement that runs again uses the same numbers again, so that conflicts leave no gaps, unless
-//! it has to come after a transaction with later numbers. An INSERT that a pipeline repeats draws for
-//! all its executions at once.
+//! it has to come after a transaction with later numbers.
+//!
+//! A *series* consists of consecutive statements of one speculation that depend on no other
+//! transaction, such as INSERTs of values. They have all arrived, and follow nobody, so each may use
+//! numbers that an earlier one has drawn. A series draws ahead, the more the longer it lasts, and gives
+//! the spare numbers back when it ends.
 
 use crate::adapter::Adapter;
 use crate::adapter::sequences::{Draw, Numbers};
 use crate::transaction::Transaction;
 use catalog::grants::Privileges;
 use catalog::{Catalog, SequencePosition};
+use fault_injection::Bug;
 use repr::{GlobalId, SqlError, SqlState};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -17,6 +22,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub const NEXT: Privileges = Privileges::USAGE.and(Privileges::UPDATE);
 /// `currval` and `lastval` need one of these.
 pub const CURRENT: Privileges = Privileges::USAGE.and(Privileges::SELECT);
+
+/// A series draws ahead once this many of its statements have used a sequence. It then draws the
+/// following multiple of the numbers that they have used.
+const STATEMENTS_BEFORE_DRAWING_AHEAD: u64 = 2;
+const AHEAD_PER_USED: u64 = 3;
 
 /// How far a sequence has come, as this session sees it.
 pub fn sequence_position(
@@ -50,8 +60,8 @@ pub struct SessionNumbers {
     expected: BTreeMap<GlobalId, u64>,
     /// The number of the next statements that execute the same INSERT.
     repetitions: u64,
-    /// Whether the unused numbers were drawn for the next statement.
-    keeps_unused: bool,
+    /// Whether the last statement that was admitted belongs to a series.
+    is_in_series: bool,
 }
 
 /// The values of `currval` and `lastval`.
@@ -65,9 +75,31 @@ struct StatementNumbers {
     sequence: GlobalId,
     unused: VecDeque<Numbers>,
     used: Vec<Numbers>,
+    /// The earlier statements of the series that have used the sequence, and the count of their numbers.
+    earlier_statements: u64,
+    earlier_numbers: u64,
 }
 
 impl StatementNumbers {
+    fn pass_to_next_statement(&mut self) {
+        self.earlier_statements += u64::from(!self.used.is_empty());
+        self.earlier_numbers += self.used.drain(..).map(|used| used.count).sum::<u64>();
+    }
+
+    fn wanted_ahead(&self) -> u64 {
+        if self.earlier_statements < STATEMENTS_BEFORE_DRAWING_AHEAD {
+            return 0;
+        }
+        self.earlier_numbers.saturating_mul(AHEAD_PER_USED)
+    }
+
+    /// Forgets the unused numbers, and returns the last consecutive ones.
+    fn take_spare(&mut self) -> Option<(GlobalId, Numbers)> {
+        (self.earlier_statements, self.earlier_numbers) = (0, 0);
+        let join = |mut run: Numbers, next| if run.extend(next) { run } else { next };
+        Some((self.sequence, self.unused.drain(..).reduce(join)?))
+    }
+
     fn next(&mut self) -> Option<i64> {
         let numbers = self.unused.front_mut()?;
         let one = Numbers {
@@ -79,15 +111,8 @@ impl StatementNumbers {
             Some(next) if numbers.count > 0 => numbers.first = next,
             _ => drop(self.unused.pop_front()),
         }
-        match self.used.last_mut() {
-            Some(last)
-                if last.set_at == one.set_at
-                    && last.increment == one.increment
-                    && last.after() == Some(one.first) =>
-            {
-                last.count += 1;
-            }
-            _ => self.used.push(one),
+        if !self.used.last_mut().is_some_and(|last| last.extend(one)) {
+            self.used.push(one);
         }
         Some(one.first)
     }
@@ -96,20 +121,34 @@ impl StatementNumbers {
 impl SessionNumbers {
     /// Called before the first attempt at a statement.
     pub fn begin_statement(&mut self) {
-        if self.keeps_unused {
-            self.taken.iter_mut().for_each(|taken| taken.used.clear());
+        if self.is_in_series {
+            (self.taken.iter_mut()).for_each(StatementNumbers::pass_to_next_statement);
         } else {
             self.taken.clear();
         }
         self.repetitions = self.repetitions.saturating_sub(1);
-        self.keeps_unused = self.repetitions > 0;
         self.expected.clear();
         self.current_before.clear();
         self.last_before = self.last;
     }
 
-    /// The next `count` statements use the same number of values each. They must have arrived: each
-    /// number has to exceed those that were returned before its statement was sent.
+    /// The running statement begins a series, or continues it.
+    pub fn join_series(&mut self) {
+        self.is_in_series = true;
+    }
+
+    /// Returns the spare numbers of the series, if there is one.
+    pub fn end_series(&mut self) -> Vec<(GlobalId, Numbers)> {
+        self.repetitions = 0;
+        if Bug::SpareNumbersKept.is_active() || !std::mem::take(&mut self.is_in_series) {
+            return vec![];
+        }
+        let taken = self.taken.iter_mut();
+        taken.filter_map(StatementNumbers::take_spare).collect()
+    }
+
+    /// The next `count` statements of a series use the same number of values each, so the first one can
+    /// draw for all.
     pub fn announce_repetitions(&mut self, count: u64) {
         self.repetitions = count;
     }
@@ -123,11 +162,6 @@ impl SessionNumbers {
         self.taken.iter().any(|taken| !taken.unused.is_empty())
     }
 
-    /// The announced statements do not run. Their numbers are skipped.
-    pub fn forget_repetitions(&mut self) {
-        (self.repetitions, self.keeps_unused) = (0, false);
-    }
-
     pub fn last_numbers(&self) -> LastNumbers {
         LastNumbers {
             current: self.current.clone(),
@@ -138,7 +172,6 @@ impl SessionNumbers {
     /// Takes back statements whose answers the client has not seen.
     pub fn return_to(&mut self, LastNumbers { current, last }: LastNumbers) {
         (self.current, self.last) = (current, last);
-        self.forget_repetitions();
     }
 
     pub fn expect(&mut self, counts: BTreeMap<GlobalId, u64>) {
@@ -147,19 +180,21 @@ impl SessionNumbers {
 
     /// The draws of a statement that needs a number of `sequence` now: that sequence first, and
     /// then the others of which it has fewer numbers than it expects to use.
-    pub fn draws(&self, sequence: GlobalId) -> Vec<Draw> {
-        let missing = |id: GlobalId| {
-            let taken = self.taken.iter().filter(|taken| taken.sequence == id);
-            let unused = taken.flat_map(|taken| &taken.unused);
+    /// `spare_max` limits the numbers that a series draws ahead.
+    pub fn draws(&self, sequence: GlobalId, spare_max: impl Fn(GlobalId) -> u64) -> Vec<Draw> {
+        let draw = |id: GlobalId, least: u64| {
+            let taken = self.taken.iter().find(|taken| taken.sequence == id);
+            let unused = taken.iter().flat_map(|taken| &taken.unused);
+            let unused: u64 = unused.map(|numbers| numbers.count).sum();
             let expected = self.expected.get(&id).copied().unwrap_or(0);
             let expected = expected.saturating_mul(1 + self.repetitions);
-            expected.saturating_sub(unused.map(|numbers| numbers.count).sum())
+            let missing = expected.saturating_sub(unused).max(least);
+            let ahead = taken.map_or(0, |taken| taken.wanted_ahead().min(spare_max(id)));
+            (missing > 0).then_some((id, missing.max(ahead)))
         };
         let others = self.expected.keys().filter(|id| **id != sequence);
-        let others = others.map(|id| (*id, missing(*id)));
-        let first = (sequence, missing(sequence).max(1));
-        let draws = std::iter::once(first).chain(others);
-        draws.filter(|(_, count)| *count > 0).collect()
+        let others = others.filter_map(|id| draw(*id, 0));
+        draw(sequence, 1).into_iter().chain(others).collect()
     }
 
     /// Forgets what the statement has taken of a sequence that it has set itself.
@@ -213,6 +248,8 @@ impl SessionNumbers {
                 sequence,
                 unused: VecDeque::from([numbers]),
                 used: vec![],
+                earlier_statements: 0,
+                earlier_numbers: 0,
             }),
         }
     }

@@ -24,6 +24,16 @@ impl Numbers {
         let steps = i128::from(self.count) * i128::from(self.increment);
         i64::try_from(i128::from(self.first) + steps).ok()
     }
+
+    /// Appends `next` if it continues these numbers. Returns whether it does.
+    pub fn extend(&mut self, next: Numbers) -> bool {
+        let continues = (self.set_at, self.increment) == (next.set_at, next.increment)
+            && self.after() == Some(next.first);
+        if continues {
+            self.count += next.count;
+        }
+        continues
+    }
 }
 
 /// A sequence, and how many of its numbers a statement wants.
@@ -63,11 +73,14 @@ pub enum Drawn {
 }
 
 /// Body of [`Kind::NUMBER_RANGES`](crate::Kind::NUMBER_RANGES).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RangesCall {
     Report,
     /// Give the unused numbers of this sequence back, and then report.
     Release(GlobalId),
+    /// Take back these numbers, which the sender has drawn and will not use. The report is empty. Sent
+    /// from feature level 4 on.
+    TakeBack(Vec<(GlobalId, Numbers)>),
 }
 
 /// Answer to a [`RangesCall`]: the sequences whose last reservation the node holds. Each position
@@ -118,6 +131,8 @@ mod tests {
         assert_eq!(claimed.encode(), [1, 1, 2, 9, 1, 2, 1, 3, 1, 3, 1, 2]);
         assert_eq!(RangesCall::Report.encode(), [1, 0]);
         assert_eq!(RangesCall::Release(GlobalId(5)).encode(), [1, 1, 5]);
+        let take_back = RangesCall::TakeBack(vec![(GlobalId(5), numbers)]);
+        assert_eq!(take_back.encode(), [1, 2, 1, 5, 8, 1, 3, 9]);
         let report = RangesReport::decode(&[1, 1, 5, 8, 1, 2, 3]).unwrap();
         let [(id, value)] = report.0[..] else {
             panic!("{report:?}");

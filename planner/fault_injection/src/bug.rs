@@ -301,4 +301,8 @@ bugs! {
     CommitIgnoresSwap = "h162",
     /// A gateway takes a leader's claim for confirmed without a quorum of its own.
     ClaimNeedsNoQuorum = "h163",
+    /// A session keeps the numbers that it has drawn ahead across a lock, and for its next request.
+    SpareNumbersKept = "h164",
+    /// ENV's leader takes numbers back a second time, after it has given them out again.
+    NumbersTakenBackTwice = "h165",
 }

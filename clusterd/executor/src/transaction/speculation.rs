@@ -24,11 +24,12 @@ use session::request::speculation::{DeferredLocks, Speculation};
 use session::settings::StaleReads;
 use session::statement::compiled::Compiled;
 use session::statement::prepared::Prepared;
-use session::statement::repeatability::Repeatability;
+use session::statement::repeatability::{Repeatability, is_independent};
 use session::transaction::failure::{WaitManner, WantedLocks};
 use session::transaction::reads::UncheckedRead;
 use state::State;
 use state::lock::Lock;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A long request is validated this often, or after the following number of round trips. Until then,
@@ -91,6 +92,11 @@ pub async fn admit(
     skips_read_point: bool,
 ) -> Result<()> {
     let repeatability = Repeatability::of(prepared);
+    if is_independent(prepared) {
+        attempt.numbers_mut().join_series();
+    } else {
+        end_series(attempt).await;
+    }
     let Some(speculation) = (attempt.request().speculation()).filter(|_| {
         repeatability != Repeatability::Lasting || Bug::LastingEffectRepeated.is_active()
     }) else {
@@ -119,6 +125,18 @@ pub async fn admit(
     let is_block = attempt.txn.status().is_block();
     attempt.txn.current_mut().set_speculative(is_block);
     Ok(())
+}
+
+/// Ends the session's series of statements that share their draws. The future gives its spare numbers
+/// back, and has to end before the session draws again: otherwise they would be skipped.
+pub fn end_series(attempt: &mut Attempt<'_>) -> impl Future<Output = ()> + use<> {
+    let spare = attempt.numbers_mut().end_series();
+    let sequences = (!spare.is_empty()).then(|| Arc::clone(attempt.adapter.sequences()));
+    async move {
+        if let Some(sequences) = sequences {
+            Box::pin(sequences.give_back(spare)).await;
+        }
+    }
 }
 
 fn draws_ordered_numbers(attempt: &Attempt<'_>, compiled: &Compiled) -> bool {
@@ -320,7 +338,7 @@ fn fail(attempt: &mut Attempt<'_>, contended: Option<usize>) -> SqlError {
 /// # Errors
 /// As [`validate`]. The speculation then stays open, so that they can be taken back.
 pub async fn end(attempt: &mut Attempt<'_>) -> Result<()> {
-    validate(attempt).await?;
+    tokio::join!(end_series(attempt), validate(attempt)).1?;
     close(attempt);
     Ok(())
 }

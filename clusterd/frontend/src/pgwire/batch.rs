@@ -20,7 +20,7 @@ use tokio::io::AsyncReadExt;
 const BYTES_MAX: usize = 256 * 1024;
 /// A batch waits for further messages while they arrive within this part of a round trip.
 const GAPS_PER_ROUND_TRIP: u32 = 8;
-/// So many executions of an INSERT draw their numbers together.
+/// Limit on the executions of an INSERT that draw their numbers together.
 const REPETITIONS_MAX: usize = 1_000;
 
 /// The effects of a batch on the connection.

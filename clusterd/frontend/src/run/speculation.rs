@@ -13,7 +13,8 @@ use executor::transaction::load::spill_writes;
 use executor::transaction::locks;
 use executor::transaction::savepoint::begin_subtransaction;
 use executor::transaction::speculation::{
-    self, has_own_commit, is_worthwhile, may_skip_read_point, validate, validate_by_commit,
+    self, end_series, has_own_commit, is_worthwhile, may_skip_read_point, validate,
+    validate_by_commit,
 };
 use fault_injection::Bug;
 use repr::error::{ErrorKind, Result};
@@ -27,7 +28,7 @@ use std::pin::pin;
 /// Clients cannot name it, because it is not an identifier of theirs.
 const SAVEPOINT: &str = " speculation";
 
-/// What becomes of the answers of a speculation.
+/// The fate of the answers of a speculation.
 #[must_use]
 pub(crate) enum Verdict {
     /// The client gets them.
@@ -99,9 +100,11 @@ pub(crate) async fn conclude(
     error: Option<&SqlError>,
     next: Next,
 ) -> Verdict {
+    let given_back = end_series(&mut session.attempt());
     let verdict = if speculation::needs_validation(&session.attempt()) {
-        Box::pin(decide(session, error, next)).await
+        tokio::join!(given_back, Box::pin(decide(session, error, next))).1
     } else {
+        given_back.await;
         Verdict::Valid
     };
     let taken_back = match verdict {

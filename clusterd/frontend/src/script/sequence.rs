@@ -19,7 +19,7 @@ pub(crate) struct StatementSequence<M> {
     speculation: Option<(M, Vec<Parsed>)>,
 }
 
-/// What the caller has to do after a statement.
+/// The action that the caller has to take after a statement.
 pub(crate) enum Step<M> {
     Continue,
     /// Discard the answers from this position on. Their statements come again.

@@ -14,6 +14,7 @@
 mod ordered;
 mod positions;
 mod restarts;
+mod spare;
 
 pub use protocol::sequences::{Draw, Drawn, Numbers};
 pub use restarts::RestartGuard;
@@ -31,6 +32,7 @@ use protocol::{Kind, Lane};
 use repr::error::Result;
 use repr::{Feature, GlobalId, SqlError};
 use restarts::Restarts;
+use spare::GivenNumbers;
 use state::state::{ReservedNumbers, SequenceValue};
 use state::{Command, Outcome, State};
 use std::collections::{BTreeMap, VecDeque};
@@ -96,6 +98,7 @@ pub struct Sequences {
 struct ReservedRanges {
     /// The unused numbers. `before` is the position before the first number that is left.
     ranges: VecDeque<ReservedNumbers>,
+    given: GivenNumbers,
     request: Option<Reservation>,
     /// How many numbers the last request has reserved ahead.
     size: u64,
@@ -124,12 +127,14 @@ impl ReservedRanges {
             Some(next) if range.count > 0 => range.first = next,
             _ => drop(self.ranges.pop_front()),
         }
-        Some(Numbers {
+        let numbers = Numbers {
             first: taken.first,
             increment: taken.increment,
             count: taken.count,
             set_at: taken.set_at,
-        })
+        };
+        self.given.add(numbers, taken.reserved_at);
+        Some(numbers)
     }
 
     /// Forgets ranges that were reserved before the sequence was set.
@@ -378,11 +383,13 @@ fn is_ordered(catalog: &Catalog, id: GlobalId) -> bool {
 /// Limits the size of a range near the end of the sequence.
 fn within_rest(size: u64, sequence: &Sequence, value: &SequenceValue) -> u64 {
     let size = size.max(u64::try_from(sequence.cache).unwrap_or_default());
-    let Some(next) = sequence.next(value.position) else {
-        return 1;
-    };
-    let rest = sequence.count_from(next, u64::MAX);
-    size.min(rest / PART_OF_REST).max(1)
+    size.min(share_of_rest(sequence, value)).max(1)
+}
+
+/// How many numbers a node or a session may hold before it needs them.
+fn share_of_rest(sequence: &Sequence, value: &SequenceValue) -> u64 {
+    let next = sequence.next(value.position);
+    next.map_or(0, |next| sequence.count_from(next, u64::MAX) / PART_OF_REST)
 }
 
 #[cfg(test)]
@@ -426,6 +433,42 @@ mod tests {
         assert_eq!(held.ranges.front().unwrap().before, called(4));
         assert_eq!(held.take(1).unwrap().first, 5);
         assert_eq!(held.take(1), None);
+    }
+
+    #[test]
+    fn spare_numbers_come_back_once_and_only_if_they_are_the_last() {
+        let mut held = ReservedRanges::default();
+        held.ranges.extend([range(1, 5, 5), range(6, 20, 7)]);
+        let first = held.take(9).unwrap();
+        held.take(4);
+        let spare = |first_spare, count| Numbers {
+            first: first_spare,
+            count,
+            ..first
+        };
+        let take_back = |held: &mut ReservedRanges, spare| {
+            if let Some(range) = held.given.take_back(spare) {
+                held.ranges.push_front(range);
+            }
+        };
+        take_back(&mut held, spare(4, 6));
+        assert_eq!(held.tail(&value(25, 7)), Some(0));
+        assert_eq!(held.take(6), Some(spare(4, 6)));
+        // The message arrives again.
+        take_back(&mut held, spare(4, 6));
+        assert_eq!(held.take(1), Some(spare(10, 1)));
+        take_back(&mut held, spare(7, 3));
+        assert_eq!(held.take(1), Some(spare(11, 1)));
+    }
+
+    #[cfg(debug_assertions)]
+    #[ignore = "a bug on purpose, for the whole process: see the crate `fault_injection`"]
+    #[test]
+    fn planted_second_return_of_spare_numbers_is_noticed() {
+        let planted = fault_injection::switch();
+        planted.choose(Some("h165"));
+        let test = spare_numbers_come_back_once_and_only_if_they_are_the_last;
+        assert!(std::panic::catch_unwind(test).is_err());
     }
 
     /// Only the last numbers of a sequence can be given back.

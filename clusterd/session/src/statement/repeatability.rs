@@ -69,6 +69,16 @@ pub fn is_query_or_write(statement: &Statement) -> bool {
     matches!(statement, Statement::Query(_)) || is_write(statement)
 }
 
+/// Whether the statement neither reads nor overwrites rows, so that it follows no other transaction.
+pub fn is_independent(prepared: &Prepared) -> bool {
+    let uses_no_rows = match &prepared.compiled {
+        Compiled::Select(select) => select.exec.depends_on.is_empty(),
+        Compiled::Dml(dml) => dml.reads_no_relation() && dml.conflict.is_none(),
+        Compiled::With(_) | Compiled::Plan(_) => false,
+    };
+    uses_no_rows && !prepared.reads_catalog
+}
+
 impl CompiledDml {
     /// Whether each execution draws the same number of values from sequences, and depends on no
     /// other transaction before it does.

@@ -209,5 +209,7 @@ features! {
         SchemaNameChecks,
         /// A gateway asks the voters to confirm ENV's leader while it waits for that leader.
         LeadClaims,
+        /// A gateway gives unused numbers of ordered sequences back to ENV's leader.
+        SpareNumbers,
     }
 }

@@ -80,7 +80,7 @@ impl Sequences {
         has_answered
     }
 
-    async fn request_report(&self, call: RangesCall) -> Option<RangesReport> {
+    pub(super) async fn request_report(&self, call: RangesCall) -> Option<RangesReport> {
         let env = &self.env;
         if !env.has_feature(Feature::OrderedSequences) {
             return None;
@@ -101,6 +101,10 @@ impl Sequences {
         match call {
             RangesCall::Report => {}
             RangesCall::Release(id) => self.release_here(id).await,
+            RangesCall::TakeBack(spare) => {
+                self.take_back(spare);
+                return Ok(RangesReport::default().encode().into());
+            }
         }
         let view = self.env.storage().view();
         let used = |id| Some((id, self.used_here(id, view.sequence(id)?)?));
