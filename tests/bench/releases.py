@@ -73,6 +73,13 @@ WORKLOADS = [
 ]
 
 
+@dataclass(frozen=True)
+class Environment:
+    # The hosts that take clients.
+    hosts: list[str]
+    pids: list[int]
+
+
 def client(program: str, host: str, *arguments: str) -> list[str]:
     return [program, *arguments, f"host={host} port={SQL_PORT} user=clusterd dbname=clusterd sslmode=disable"]
 
@@ -85,13 +92,21 @@ def wait_until_ready(host: str) -> None:
         time.sleep(0.1)
 
 
+def load(host: str, workload: Workload) -> None:
+    if workload.script:
+        subprocess.run(client("psql", host, "-qXc", workload.setup), check=True)
+    else:
+        subprocess.run(client("pgbench", host, "-i", f"-s{workload.scale}"), capture_output=True, check=True)
+
+
 @contextmanager
-def environment(binary: Path, network: int, workload: Workload) -> Iterator[list[str]]:
-    """Starts new nodes with the workload's tables, and yields their hosts."""
+def environment(binary: Path, network: int, workload: Workload) -> Iterator[Environment]:
+    """Starts new nodes with the workload's tables."""
     hosts = [f"127.0.{network}.{node + 1}" for node in range(workload.nodes)]
     token = subprocess.check_output([binary, "token", "new"], text=True, stderr=subprocess.DEVNULL).split()[0]
     peers = ",".join(f"{host}:{MESH_PORT}" for host in hosts)
     join = [f"--join={peers}", f"--bootstrap-expect={len(hosts)}", f"--join-token={token}"] if len(hosts) > 1 else []
+    pids = []
     with ExitStack() as stack:
         for host in hosts:
             folder = stack.enter_context(tempfile.TemporaryDirectory())
@@ -99,46 +114,49 @@ def environment(binary: Path, network: int, workload: Workload) -> Iterator[list
             flags = [f"--data-dir={folder}", *(f"--{name}-addr={host}:{port}" for name, port in ports.items()), *join]
             node = subprocess.Popen([binary, *flags], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
             stack.callback(stack.enter_context(node).kill)
+            pids.append(node.pid)
         for host in hosts:
             wait_until_ready(host)
-        if workload.script:
-            subprocess.run(client("psql", hosts[0], "-qXc", workload.setup), check=True)
-        else:
-            subprocess.run(client("pgbench", hosts[0], "-i", f"-s{workload.scale}"), capture_output=True, check=True)
-        yield hosts
+        load(hosts[0], workload)
+        yield Environment(hosts, pids)
 
 
-def rate(hosts: list[str], workload: Workload, script: Path) -> float:
-    """The transactions of one second. Clients are spread over the nodes; a single one visits each in turn."""
+def transactions(hosts: list[str], workload: Workload, script: Path, seconds: int) -> tuple[int, float]:
+    """Runs the workload, and returns the number of transactions and their rate.
+
+    Clients are spread over the nodes; a single one visits each in turn.
+    """
     if workload.clients < len(hosts):
-        return statistics.harmonic_mean(rate([host], workload, script) for host in hosts)
-    arguments = ["-n", "-T1", *([f"-f{script}"] if workload.script else [])]
+        counts, rates = zip(*(transactions([host], workload, script, seconds) for host in hosts), strict=True)
+        return sum(counts), statistics.harmonic_mean(rates)
+    arguments = ["-n", f"-T{seconds}", *([f"-f{script}"] if workload.script else [])]
     shares = [len(range(place, workload.clients, len(hosts))) for place in range(len(hosts))]
     commands = [client("pgbench", host, f"-c{share}", *arguments) for host, share in zip(hosts, shares, strict=True)]
-    total = 0.0
+    count, rate = 0, 0.0
     for run in [subprocess.Popen(command, stdout=subprocess.PIPE, text=True) for command in commands]:
         report = run.communicate()[0]
-        found = re.search(r"failed transactions: 0 .*tps = ([\d.]+)", report, re.DOTALL)
+        found = re.search(r"processed: (\d+).*failed transactions: 0 .*tps = ([\d.]+)", report, re.DOTALL)
         if run.returncode or not found:
             raise RuntimeError(f"transactions have failed:\n{report}")
-        total += float(found[1])
-    return total
+        count += int(found[1])
+        rate += float(found[2])
+    return count, rate
 
 
 def compare(old: Path, new: Path, workload: Workload, pairs: int) -> str:
     with (
-        environment(old, 1, workload) as old_hosts,
-        environment(new, 2, workload) as new_hosts,
+        environment(old, 1, workload) as old_nodes,
+        environment(new, 2, workload) as new_nodes,
         tempfile.TemporaryDirectory() as folder,
     ):
         script = Path(folder, "script.sql")
         script.write_text(workload.script)
         old_rates: list[float] = []
         new_rates: list[float] = []
-        turns = [(old_hosts, old_rates), (new_hosts, new_rates)]
+        turns = [(old_nodes.hosts, old_rates), (new_nodes.hosts, new_rates)]
         for _ in range(pairs):
             for hosts, rates in turns:
-                rates.append(rate(hosts, workload, script))
+                rates.append(transactions(hosts, workload, script, seconds=1)[1])
             turns.reverse()
     low, median, high = statistics.quantiles(b / a for a, b in zip(old_rates, new_rates, strict=True))
     return (
