@@ -107,18 +107,6 @@ impl Order {
                 number as u32,
             ));
         }
-        let is_exact =
-            |row: u32| columns.len() == 1 && layout.has_one_type() && prefix_is_exact(first(row));
-        let compare = |(left, l): &(u64, u32), (right, r): &(u64, u32)| {
-            left.cmp(right).then_with(|| {
-                let order = if *left != u64::MAX && is_exact(*l) {
-                    Ordering::Equal
-                } else {
-                    compare_columns(columns, row(*l), row(*r))
-                };
-                order.then(l.cmp(r))
-            })
-        };
         let parts = if sorted.len() > SORTED_AT_ONCE {
             divide(&mut sorted)
         } else {
@@ -130,7 +118,7 @@ impl Order {
                 return None;
             }
             let (now, later) = rest.split_at_mut(part);
-            now.sort_unstable_by(compare);
+            sort_by_columns(now, &row, columns, layout.has_one_type(), &mut buffer);
             rest = later;
         }
         let (prefixes, rows): (Vec<_>, Vec<_>) = sorted.into_iter().unzip();
@@ -170,6 +158,39 @@ fn sort_prefix(value: Datum<'_>, buffer: &mut Vec<u8>) -> u64 {
     buffer.clear();
     sort_key::push(value, buffer);
     order_prefix(Datum::Bytes(buffer))
+}
+
+/// Sorts row numbers, each of which comes with the sort prefix of its first column.
+///
+/// The prefixes decide first. Rows with the same value in that column are then sorted by the prefixes
+/// of the next one, and so on. So a column is decoded once per row, and not for each comparison, even
+/// if the key begins with a column of few values, such as a tenant.
+fn sort_by_columns<'a>(
+    entries: &mut [(u64, u32)],
+    row: &impl Fn(u32) -> RowRef<'a>,
+    columns: &'a [KeyColumn],
+    has_one_type: bool,
+    buffer: &mut Vec<u8>,
+) {
+    entries.sort_unstable();
+    let value = |column: usize, number: u32| columns[column].value(row(number));
+    let ties = entries.chunk_by_mut(|left, right| left.0 == right.0);
+    for tied in ties.filter(|tied| tied.len() > 1) {
+        let (prefix, first) = (tied[0].0, value(0, tied[0].1));
+        let has_one_value = has_one_type && prefix != u64::MAX && prefix_is_exact(first)
+            || (tied[1..].iter()).all(|(_, number)| value(0, *number).cmp(&first).is_eq());
+        if !has_one_value {
+            tied.sort_unstable_by(|(_, l), (_, r)| {
+                compare_columns(columns, row(*l), row(*r)).then(l.cmp(r))
+            });
+        } else if columns.len() > 1 {
+            for (next_prefix, number) in &mut *tied {
+                *next_prefix = sort_prefix(value(1, *number), buffer);
+            }
+            sort_by_columns(tied, row, &columns[1..], has_one_type, buffer);
+            tied.iter_mut().for_each(|entry| entry.0 = prefix);
+        }
+    }
 }
 
 /// Divides the entries into parts, the smallest prefixes first. Each part still has to be sorted.
