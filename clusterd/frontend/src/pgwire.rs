@@ -641,7 +641,8 @@ impl Connection {
                 .await
             {
                 Ok(Some(statement)) => statement,
-                ended => return Ok(ended.map(drop)),
+                Ok(None) => return Ok(Ok(())),
+                Err(error) => return Ok(Err(error)),
             };
             if several {
                 begin_pipeline(&mut self.session.attempt());

@@ -60,8 +60,8 @@ pub struct SessionNumbers {
     expected: BTreeMap<GlobalId, u64>,
     /// The number of the next statements that execute the same INSERT.
     repetitions: u64,
-    /// Whether the last statement that was admitted belongs to a series.
-    is_in_series: bool,
+    /// The tables that the series writes, if the last statement that was admitted belongs to one.
+    series: Option<BTreeSet<GlobalId>>,
 }
 
 /// The values of `currval` and `lastval`.
@@ -121,7 +121,7 @@ impl StatementNumbers {
 impl SessionNumbers {
     /// Called before the first attempt at a statement.
     pub fn begin_statement(&mut self) {
-        if self.is_in_series {
+        if self.series.is_some() {
             (self.taken.iter_mut()).for_each(StatementNumbers::pass_to_next_statement);
         } else {
             self.taken.clear();
@@ -132,17 +132,26 @@ impl SessionNumbers {
         self.last_before = self.last;
     }
 
-    /// The running statement begins a series, or continues it.
-    pub fn join_series(&mut self) {
-        self.is_in_series = true;
+    /// The running statement, which writes `table`, begins a series or continues it. Returns the spare
+    /// numbers if the table is new to the series: they were drawn before the table's lock was taken.
+    pub fn join_series(&mut self, table: Option<GlobalId>) -> Vec<(GlobalId, Numbers)> {
+        let tables = self.series.get_or_insert_default();
+        if table.is_some_and(|table| tables.insert(table)) {
+            return self.take_spare();
+        }
+        vec![]
     }
 
     /// Returns the spare numbers of the series, if there is one.
     pub fn end_series(&mut self) -> Vec<(GlobalId, Numbers)> {
         self.repetitions = 0;
-        if Bug::SpareNumbersKept.is_active() || !std::mem::take(&mut self.is_in_series) {
+        if Bug::SpareNumbersKept.is_active() || self.series.take().is_none() {
             return vec![];
         }
+        self.take_spare()
+    }
+
+    fn take_spare(&mut self) -> Vec<(GlobalId, Numbers)> {
         let taken = self.taken.iter_mut();
         taken.filter_map(StatementNumbers::take_spare).collect()
     }
@@ -157,7 +166,7 @@ impl SessionNumbers {
         self.repetitions > 0
     }
 
-    /// Whether the running statement has got its numbers from an earlier one.
+    /// Whether numbers of any sequence are left from an earlier statement or attempt.
     pub fn has_unused(&self) -> bool {
         self.taken.iter().any(|taken| !taken.unused.is_empty())
     }
@@ -187,10 +196,11 @@ impl SessionNumbers {
             let unused = taken.iter().flat_map(|taken| &taken.unused);
             let unused: u64 = unused.map(|numbers| numbers.count).sum();
             let expected = self.expected.get(&id).copied().unwrap_or(0);
-            let expected = expected.saturating_mul(1 + self.repetitions);
             let missing = expected.saturating_sub(unused).max(least);
-            let ahead = taken.map_or(0, |taken| taken.wanted_ahead().min(spare_max(id)));
-            (missing > 0).then_some((id, missing.max(ahead)))
+            let repeated = missing.saturating_add(expected.saturating_mul(self.repetitions));
+            let wanted = repeated.max(taken.map_or(0, StatementNumbers::wanted_ahead));
+            let ahead = (wanted > missing).then(|| (wanted - missing).min(spare_max(id)));
+            (missing > 0).then_some((id, missing + ahead.unwrap_or(0)))
         };
         let others = self.expected.keys().filter(|id| **id != sequence);
         let others = others.filter_map(|id| draw(*id, 0));

@@ -157,6 +157,22 @@ fn a_pipeline_that_meets_a_lock_or_an_error_answers_each_message_once() {
 }
 
 #[test]
+fn a_pipeline_that_fails_does_not_use_up_a_small_sequence() {
+    run(async {
+        let (mesh, _dir) = form(3).await;
+        let (leader, follower) = places(&mesh).await;
+        let sql = mesh.sql(leader).await.expect("a session");
+        let setup = "create sequence s maxvalue 100;
+            create table numbered (id int default nextval('s') check (id <> 5), v int)";
+        must(&sql, setup).await;
+        let inserts = unnamed("insert into numbered (v) values (1)").repeat(100);
+        let answers = pipeline(&mut connect(&mesh, follower), &inserts);
+        assert_eq!(summary(&answers), (4, vec!["23514".to_owned()]));
+        assert_eq!(column(&sql, "select nextval('s')").await, "6");
+    });
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_pipeline_may_write_more_than_its_session_can_hold() {
     run(async {

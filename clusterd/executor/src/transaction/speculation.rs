@@ -16,10 +16,11 @@ use crate::transaction::refresh::refresh;
 use crate::transaction::snapshot::{confirmation, local_read_point};
 use fault_injection::Bug;
 use planner::statement::SequenceCalls;
-use repr::SqlError;
 use repr::error::Result;
+use repr::{GlobalId, SqlError};
 use session::Attempt;
 use session::adapter::read_point::{ReadPoint, confirmed_state, latest_state};
+use session::adapter::sequences::Numbers;
 use session::request::speculation::{DeferredLocks, Speculation};
 use session::settings::StaleReads;
 use session::statement::compiled::Compiled;
@@ -93,7 +94,12 @@ pub async fn admit(
 ) -> Result<()> {
     let repeatability = Repeatability::of(prepared);
     if is_independent(prepared) {
-        attempt.numbers_mut().join_series();
+        let table = match &prepared.compiled {
+            Compiled::Dml(dml) => Some(dml.table),
+            Compiled::Select(_) | Compiled::With(_) | Compiled::Plan(_) => None,
+        };
+        let spare = attempt.numbers_mut().join_series(table);
+        give_back(attempt, spare).await;
     } else {
         end_series(attempt).await;
     }
@@ -131,6 +137,13 @@ pub async fn admit(
 /// back, and has to end before the session draws again: otherwise they would be skipped.
 pub fn end_series(attempt: &mut Attempt<'_>) -> impl Future<Output = ()> + use<> {
     let spare = attempt.numbers_mut().end_series();
+    give_back(attempt, spare)
+}
+
+fn give_back(
+    attempt: &Attempt<'_>,
+    spare: Vec<(GlobalId, Numbers)>,
+) -> impl Future<Output = ()> + use<> {
     let sequences = (!spare.is_empty()).then(|| Arc::clone(attempt.adapter.sequences()));
     async move {
         if let Some(sequences) = sequences {

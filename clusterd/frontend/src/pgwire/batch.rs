@@ -30,7 +30,7 @@ struct Batch {
     unnamed_statement: Option<Arc<Prepared>>,
     /// The names of the statements that the batch has prepared.
     prepared: Vec<String>,
-    /// Whether the batch has bound the unnamed portal. An earlier one could not be run again.
+    /// Whether the batch has bound the unnamed portal. A portal from before the batch cannot run again.
     has_portal: bool,
 }
 
@@ -140,7 +140,10 @@ impl Connection {
                 Upcoming::DescribePortal | Upcoming::Execute => batch.has_portal,
                 Upcoming::Other => false,
             };
-            if !belongs || self.skip_to_sync || self.session.request().speculation().is_none() {
+            // With TLS, messages also arrive while a statement runs. They belong to the next request.
+            let has_arrived = length <= self.arrived_bytes;
+            let is_open = !self.skip_to_sync && self.session.request().speculation().is_some();
+            if !belongs || !has_arrived || !is_open {
                 break;
             }
             batch.messages.extend_from_slice(&self.input[..length]);

@@ -39,6 +39,9 @@ impl ResultMemory {
     /// Called when the results after the first [`ResultMemory::bytes`] have been discarded.
     pub fn return_to(&mut self, bytes: usize) {
         self.bytes = bytes;
+        if let Some(reservation) = &mut self.reservation {
+            reservation.shrink(bytes);
+        }
     }
 
     /// Keeps the memory counted until the last rows of `outputs` are freed.
@@ -48,5 +51,24 @@ impl ResultMemory {
                 return rows.set_reservation(self.reservation);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use plan::memory::Pool;
+
+    #[test]
+    fn discarded_results_leave_room_for_the_next_attempt() {
+        let (pool, bytes) = (Pool::new(10 << 20), 6 << 20);
+        let mut results = ResultMemory {
+            bytes,
+            reservation: None,
+        };
+        pool.hold(&mut results.reservation, bytes).unwrap();
+        assert!(pool.hold(&mut None, bytes).is_err());
+        results.return_to(0);
+        pool.hold(&mut None, bytes).unwrap();
     }
 }

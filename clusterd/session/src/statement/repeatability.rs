@@ -73,7 +73,9 @@ pub fn is_query_or_write(statement: &Statement) -> bool {
 pub fn is_independent(prepared: &Prepared) -> bool {
     let uses_no_rows = match &prepared.compiled {
         Compiled::Select(select) => select.exec.depends_on.is_empty(),
-        Compiled::Dml(dml) => dml.reads_no_relation() && dml.conflict.is_none(),
+        Compiled::Dml(dml) => {
+            dml.draws_evenly() || dml.reads_no_relation() && dml.conflict.is_none()
+        }
         Compiled::With(_) | Compiled::Plan(_) => false,
     };
     uses_no_rows && !prepared.reads_catalog

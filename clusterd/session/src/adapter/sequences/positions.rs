@@ -42,6 +42,7 @@ impl Sequences {
     fn used_here(&self, id: GlobalId, value: &SequenceValue) -> Option<SequenceValue> {
         let held = self.held.read().get(&id).cloned()?;
         let mut held = held.lock();
+        held.given.make_final();
         held.forget_before(value.set_at);
         let (first, last) = (held.ranges.front()?, held.ranges.back()?);
         (held.tail(value)? == 0).then_some(SequenceValue {

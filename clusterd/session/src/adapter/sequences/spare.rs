@@ -4,7 +4,7 @@
 //! numbers in use. Otherwise they are skipped.
 
 use super::{Numbers, Sequences, is_ordered, share_of_rest};
-use catalog::SequencePosition;
+use catalog::{Catalog, SequencePosition};
 use fault_injection::Bug;
 use protocol::sequences::RangesCall;
 use repr::{Feature, GlobalId};
@@ -22,6 +22,11 @@ impl GivenNumbers {
     pub fn add(&mut self, numbers: Numbers, reserved_at: u64) {
         let extended = (self.0).and_then(|(mut run, _)| run.extend(numbers).then_some(run));
         self.0 = Some((extended.unwrap_or(numbers), reserved_at));
+    }
+
+    /// Ends the run because its last number is being reported. A sequence's position must not go back.
+    pub fn make_final(&mut self) {
+        self.0 = None;
     }
 
     /// Returns `spare` as a range if the run ends with these numbers, and begins before them. No later
@@ -51,19 +56,23 @@ impl GivenNumbers {
     }
 }
 
+/// Whether ENV's leader takes spare numbers of the sequence back. If the sequence cycles, the leader
+/// could not tell an old message from a new one.
+fn allows_spare_numbers(catalog: &Catalog, id: GlobalId) -> bool {
+    let sequence = catalog.item(id).and_then(|item| item.sequence());
+    sequence.is_some_and(|sequence| !sequence.cycle)
+        && is_ordered(catalog, id)
+        && catalog.level.has(Feature::SpareNumbers)
+}
+
 impl Sequences {
-    /// How many numbers of the sequence a session may draw ahead. None if it cycles: then the leader could
-    /// not tell an old message from a new one.
+    /// How many numbers of the sequence a session may draw ahead.
     pub fn spare_max(&self, id: GlobalId) -> u64 {
         let view = self.env.storage().view();
         let catalog = view.catalog();
         let sequence = catalog.item(id).and_then(|item| item.sequence());
         match (sequence, view.sequence(id)) {
-            (Some(sequence), Some(value))
-                if !sequence.cycle
-                    && is_ordered(catalog, id)
-                    && catalog.level.has(Feature::SpareNumbers) =>
-            {
+            (Some(sequence), Some(value)) if allows_spare_numbers(catalog, id) => {
                 share_of_rest(sequence, value).min(SPARE_MAX)
             }
             _ => 0,
@@ -72,7 +81,7 @@ impl Sequences {
 
     /// Gives spare numbers back to ENV's leader. If that fails, they are skipped.
     pub async fn give_back(&self, mut spare: Vec<(GlobalId, Numbers)>) {
-        spare.retain(|(id, _)| self.spare_max(*id) > 0);
+        spare.retain(|(id, _)| allows_spare_numbers(self.env.storage().view().catalog(), *id));
         if self.env.group().is_leader() {
             self.take_back(spare);
         } else if !spare.is_empty() {
