@@ -142,11 +142,16 @@ async fn run_outermost(
             done => done.map(drop),
         };
         let can_retry = frame.can_retry(session);
+        // RAISE may use the code of a cancel or a conflict, and is validated like any other answer.
+        let (error, next) = match frame.origin {
+            ErrorOrigin::Server => (done.as_ref().err(), next),
+            ErrorOrigin::Raise => (None, Next::Continue),
+        };
         drop(frame);
         if !speculates {
             return (done, can_retry);
         }
-        match speculation::conclude(session, done.as_ref().err(), next).await {
+        match speculation::conclude(session, error, next).await {
             Verdict::Valid => return (done, can_retry),
             Verdict::Again => {}
             Verdict::Void(error) => return (Err(error), can_retry),
