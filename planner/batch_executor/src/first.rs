@@ -217,8 +217,11 @@ impl<'q> AccessPlanner<'q> {
         first: &'f FirstRows,
         other: &Access<'q>,
     ) -> Result<Option<OrderedAccess<'q, 'f>>, SqlError> {
-        let is_forced = self.env.paths == PathChoice::Indexes;
-        if self.env.relations.size(stored.id)? < SMALL_ROWS && !is_forced {
+        let is_small = self.env.relations.size(stored.id)? < SMALL_ROWS;
+        // Either path is cheap in a small table, but a scan would make the block depend on all rows.
+        let is_forced = self.env.paths == PathChoice::Indexes
+            || is_small && self.env.relations.records_visits();
+        if is_small && !is_forced {
             return Ok(None);
         }
         let ordered = self.ordered_access(stored, conditions, first, other.rows)?;

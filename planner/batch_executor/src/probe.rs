@@ -268,7 +268,7 @@ impl<'q> AccessPlanner<'q> {
         first: Option<&FirstRows>,
     ) -> Result<Option<Probe<'q>>, SqlError> {
         let (relations, stored) = (self.env.relations, pairing.stored);
-        let is_forced = self.env.paths == PathChoice::Indexes;
+        let is_forced = self.env.paths == PathChoice::Indexes || relations.records_visits();
         if relations.size(stored.id)? < SMALL_ROWS && !is_forced {
             return Ok(None);
         }

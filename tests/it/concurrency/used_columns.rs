@@ -58,6 +58,33 @@ fn only_changes_of_used_columns_conflict() {
 }
 
 #[test]
+fn the_first_rows_of_a_small_table_do_not_depend_on_later_ones() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(STORES).await, node.sql().await);
+        for rows in [5, 20, 200] {
+            let reset = format!(
+                "delete from store; insert into store select generate_series(1, {rows}) * 2"
+            );
+            for query in [
+                "select min(id) from store",
+                "select id from store where id > 2 order by id limit 2",
+                "select (select min(id) from store where id > n) from (values (1), (2)) v (n)",
+            ] {
+                for (write, state) in [
+                    ("insert into store values (9999)", OK),
+                    ("insert into store values (1), (3)", "40001"),
+                ] {
+                    must(&a, &reset).await;
+                    let got = interleaved(&a, &b, [query, write, LOG]).await;
+                    assert_eq!(got, state, "{rows} rows: {query}; {write}");
+                }
+            }
+        }
+    });
+}
+
+#[test]
 fn an_update_keeps_the_other_columns_that_were_changed_after_its_block_has_read_the_row() {
     run(async {
         let node = Node::start();
