@@ -236,7 +236,7 @@ impl Adapter {
             refused: RefusedLogins::default(),
             own_commits: own_commits::OwnCommits::default(),
             failures: Failures::new(Arc::clone(&host.clock)),
-            sequences: Sequences::new(Arc::clone(&env), host.clone()),
+            sequences: Sequences::new(Arc::clone(&env), host.clone(), gateway),
             config,
             exported: Mutex::default(),
             started_at: activity::now(&*host.clock),

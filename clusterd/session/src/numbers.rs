@@ -62,6 +62,9 @@ pub struct SessionNumbers {
     repetitions: u64,
     /// The tables that the series writes, if the last statement that was admitted belongs to one.
     series: Option<BTreeSet<GlobalId>>,
+    /// The last consecutive numbers of each sequence that the session has drawn and kept since its last
+    /// speculation began.
+    drawn: BTreeMap<GlobalId, Numbers>,
 }
 
 /// The values of `currval` and `lastval`.
@@ -153,7 +156,13 @@ impl SessionNumbers {
 
     fn take_spare(&mut self) -> Vec<(GlobalId, Numbers)> {
         let taken = self.taken.iter_mut();
-        taken.filter_map(StatementNumbers::take_spare).collect()
+        let spare = Vec::from_iter(taken.filter_map(StatementNumbers::take_spare));
+        for (sequence, numbers) in &spare {
+            if let Some(drawn) = self.drawn.get_mut(sequence) {
+                drawn.count = drawn.count.saturating_sub(numbers.count);
+            }
+        }
+        spare
     }
 
     /// The next `count` statements of a series use the same number of values each, so the first one can
@@ -171,7 +180,9 @@ impl SessionNumbers {
         self.taken.iter().any(|taken| !taken.unused.is_empty())
     }
 
-    pub fn last_numbers(&self) -> LastNumbers {
+    /// Returns the values to which the session [returns](Self::return_to) if the speculation fails.
+    pub fn begin_speculation(&mut self) -> LastNumbers {
+        self.drawn.clear();
         LastNumbers {
             current: self.current.clone(),
             last: self.last,
@@ -181,6 +192,13 @@ impl SessionNumbers {
     /// Takes back statements whose answers the client has not seen.
     pub fn return_to(&mut self, LastNumbers { current, last }: LastNumbers) {
         (self.current, self.last) = (current, last);
+    }
+
+    /// Forgets the numbers of a speculation that has had no effect, and returns the last consecutive ones.
+    pub fn discard_drawn(&mut self) -> Vec<(GlobalId, Numbers)> {
+        self.taken.clear();
+        let drawn = std::mem::take(&mut self.drawn).into_iter();
+        drawn.filter(|(_, numbers)| numbers.count > 0).collect()
     }
 
     pub fn expect(&mut self, counts: BTreeMap<GlobalId, u64>) {
@@ -251,6 +269,9 @@ impl SessionNumbers {
     }
 
     pub fn add(&mut self, sequence: GlobalId, numbers: Numbers) {
+        if !(self.drawn.get_mut(&sequence)).is_some_and(|drawn| drawn.extend(numbers)) {
+            self.drawn.insert(sequence, numbers);
+        }
         let known = self.taken.iter_mut().find(|t| t.sequence == sequence);
         match known {
             Some(taken) => taken.unused.push_back(numbers),
@@ -294,6 +315,7 @@ impl SessionNumbers {
     pub fn forget_uncommitted(&mut self) {
         for id in std::mem::take(&mut self.uncommitted) {
             self.current.remove(&id);
+            self.drawn.remove(&id);
             self.last.take_if(|last| *last == id);
         }
     }

@@ -1,7 +1,7 @@
 //! Requests for the numbers of sequences that ENV's leader gives out in order.
 
 use crate::LeadClaim;
-use repr::GlobalId;
+use repr::{GlobalId, NodeId};
 use serde::{Deserialize, Serialize};
 use state::state::SequenceValue;
 
@@ -78,9 +78,19 @@ pub enum RangesCall {
     Report,
     /// Give the unused numbers of this sequence back, and then report.
     Release(GlobalId),
-    /// Take back these numbers, which the sender has drawn and will not use. The report is empty. Sent
-    /// from feature level 4 on.
-    TakeBack(Vec<(GlobalId, Numbers)>),
+    /// The report is empty. Sent from feature level 4 on.
+    TakeBack(SpareNumbers),
+}
+
+/// Numbers that the sender has drawn and will not use.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SpareNumbers {
+    pub node: NodeId,
+    /// As in [`LockStreamCall`](crate::locks::LockStreamCall).
+    pub incarnation: u64,
+    /// Counts the sender's messages of this kind.
+    pub message: u64,
+    pub numbers: Vec<(GlobalId, Numbers)>,
 }
 
 /// Answer to a [`RangesCall`]: the sequences whose last reservation the node holds. Each position
@@ -131,8 +141,13 @@ mod tests {
         assert_eq!(claimed.encode(), [1, 1, 2, 9, 1, 2, 1, 3, 1, 3, 1, 2]);
         assert_eq!(RangesCall::Report.encode(), [1, 0]);
         assert_eq!(RangesCall::Release(GlobalId(5)).encode(), [1, 1, 5]);
-        let take_back = RangesCall::TakeBack(vec![(GlobalId(5), numbers)]);
-        assert_eq!(take_back.encode(), [1, 2, 1, 5, 8, 1, 3, 9]);
+        let take_back = RangesCall::TakeBack(SpareNumbers {
+            node: NodeId(3),
+            incarnation: 4,
+            message: 6,
+            numbers: vec![(GlobalId(5), numbers)],
+        });
+        assert_eq!(take_back.encode(), [1, 2, 3, 4, 6, 1, 5, 8, 1, 3, 9]);
         let report = RangesReport::decode(&[1, 1, 5, 8, 1, 2, 3]).unwrap();
         let [(id, value)] = report.0[..] else {
             panic!("{report:?}");

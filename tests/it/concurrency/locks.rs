@@ -12,7 +12,7 @@ use crate::support::mesh::{form, sessions};
 use crate::support::node::{Node, column, refusal, run};
 
 /// Whatever is waited for in these cases comes at once, or after the time that a silent node has.
-const SOON: Duration = Duration::from_secs(60);
+pub const SOON: Duration = Duration::from_secs(60);
 
 /// Each query with its answer.
 async fn answers(sql: &Sql, cases: &[(&str, &str)]) {

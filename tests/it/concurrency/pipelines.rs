@@ -8,7 +8,7 @@ use harness::wire::{Message, Raw, cstr, frame};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::concurrency::locks::waiting;
+use crate::concurrency::locks::{SOON, waiting};
 use crate::concurrency::write_locks::must;
 use crate::support::mesh::form;
 use crate::support::node::{Node, binary, column, patient, run};
@@ -153,6 +153,29 @@ fn a_pipeline_that_meets_a_lock_or_an_error_answers_each_message_once() {
         must(&holder, "rollback").await;
         assert_eq!(column(&holder, "select sum(v) from t").await, "15");
         assert_eq!(column(&holder, "select count(*) from pg_locks").await, "0");
+    });
+}
+
+#[test]
+fn a_long_query_does_not_keep_the_earlier_locks_of_its_request_deferred() {
+    run(async {
+        let (mesh, _dir) = form(3).await;
+        let (leader, follower) = places(&mesh).await;
+        let sql = mesh.sql(leader).await.expect("a session");
+        must(&sql, TABLE).await;
+        let endless = "select sum((i + j) % 7) from generate_series(1, 100000) i, generate_series(1, 100000) j";
+        let mut raw = connect(&mesh, follower);
+        send(&mut raw, &[unnamed(&add(1)), unnamed(endless)].concat());
+        let first_free = "update t set v = v
+            where k = (select k from t order by k limit 1 for update skip locked) returning k";
+        let found = sql.wait_for(first_free, SOON, |k| k == "2").await;
+        found.expect("a lock of the first row");
+        let cancel =
+            "select pg_cancel_backend(pid) from pg_stat_activity where query like 'select sum%'";
+        sql.wait_for(cancel, SOON, |done| done == "t")
+            .await
+            .expect("a running query");
+        assert_eq!(summary(&raw.until(b'Z').expect("an answer")).1, ["57014"]);
     });
 }
 

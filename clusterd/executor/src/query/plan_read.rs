@@ -11,6 +11,7 @@ use super::{
     peek_failure, read_failure, read_set, with_current_imports,
 };
 use crate::prepare::compile::compile_dataflow;
+use crate::transaction::speculation;
 use batch_executor::Answer;
 use introspection::request_reports;
 use node::lead::{PeekRequest, TransientQuery};
@@ -135,7 +136,7 @@ impl PlanRead<'_> {
         // the same order for each page.
         let skips = (finishing.offset > 0).then_some(u64::MAX);
         let wanted = finishing.wanted().or(skips).filter(|_| unordered);
-        let run = QueryRun {
+        let mut run = QueryRun {
             mir,
             inputs,
             view,
@@ -143,8 +144,15 @@ impl PlanRead<'_> {
             demand: budget.demand(wanted, finishing),
             visits,
             work_rows_max: budget.work_rows_max,
+            stops_at: speculation::locks_due_at(attempt),
         };
-        let rows = run.rows(attempt, point, as_of).await;
+        let mut rows = run.rows(attempt, point, as_of).await;
+        if rows.is_err() && run.has_to_stop(attempt) {
+            // Others could otherwise take these locks during a long query, and all of it would be lost.
+            Box::pin(speculation::take_deferred_locks(attempt)).await?;
+            run.stops_at = None;
+            rows = Box::pin(run.rows(attempt, point, as_of)).await;
+        }
         if let (Err(_), Some(visits)) = (&rows, visits) {
             visits.note_unfinished();
         }

@@ -12,6 +12,7 @@ use super::view::TableView;
 use super::{Budget, cursor};
 use batch_executor::{Answer, OutputSpec};
 use fault_injection::Bug;
+use host::Instant;
 use optimizer::optimize::{Execution, QueryInputs};
 use plan::mir::Id;
 use plan::{Mir, eval};
@@ -39,6 +40,8 @@ pub(super) struct QueryRun<'a> {
     pub visits: Option<&'a IndexReads>,
     /// See [`batch_executor::Limits::work_rows_max`].
     pub work_rows_max: u64,
+    /// The query fails at this time, so that its caller can do something urgent and run it again.
+    pub stops_at: Option<Instant>,
 }
 
 pub(super) enum RunError {
@@ -87,6 +90,10 @@ impl QueryRun<'_> {
             SqlState::CONFIGURATION_LIMIT_EXCEEDED,
             format!("the query needs more than {FETCHES_MAX} rounds of reads from other nodes"),
         )))
+    }
+
+    pub fn has_to_stop(&self, attempt: &Attempt<'_>) -> bool {
+        (self.stops_at).is_some_and(|at| attempt.adapter.host().clock.now() >= at)
     }
 
     /// Whether the time of the plan follows from the rows that it handles.
@@ -147,7 +154,12 @@ impl QueryRun<'_> {
     ) -> Result<Answer> {
         let QueryRun { mir, budget, .. } = *self;
         let ctx = attempt.context.eval_context(self.view.state.catalog());
-        let check = || attempt.cancel.check();
+        let check = || {
+            if self.has_to_stop(attempt) {
+                return Err(SqlError::conflict());
+            }
+            attempt.cancel.check()
+        };
         let relations = GatewayRelations::new(
             ReadingSession::of(attempt),
             self.view,

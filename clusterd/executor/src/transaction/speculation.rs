@@ -15,6 +15,7 @@ use crate::transaction::locks::{self, check_definitions};
 use crate::transaction::refresh::refresh;
 use crate::transaction::snapshot::{confirmation, local_read_point};
 use fault_injection::Bug;
+use host::Instant;
 use planner::statement::SequenceCalls;
 use repr::error::Result;
 use repr::{GlobalId, SqlError};
@@ -140,6 +141,13 @@ pub fn end_series(attempt: &mut Attempt<'_>) -> impl Future<Output = ()> + use<>
     give_back(attempt, spare)
 }
 
+/// Gives back the numbers that the statements of a failed speculation have drawn, so that the next attempt
+/// leaves no gap. The future has to end before the session draws again.
+pub fn give_back_drawn(attempt: &mut Attempt<'_>) -> impl Future<Output = ()> + use<> {
+    let drawn = attempt.numbers_mut().discard_drawn();
+    give_back(attempt, drawn)
+}
+
 fn give_back(
     attempt: &Attempt<'_>,
     spare: Vec<(GlobalId, Numbers)>,
@@ -165,11 +173,20 @@ fn draws_ordered_numbers(attempt: &Attempt<'_>, compiled: &Compiled) -> bool {
 }
 
 fn is_due(attempt: &Attempt<'_>, speculation: &Speculation) -> bool {
-    let env = attempt.adapter.env();
-    let every = VALIDATE_EVERY.max(ROUND_TRIPS_PER_VALIDATION * env.group().round_trip());
     speculation.has_failed()
         || speculation.is_nearly_full()
-        || env.host().clock.now().since(speculation.validated_at()) > every
+        || attempt.adapter.host().clock.now() > due_at(attempt, speculation)
+}
+
+fn due_at(attempt: &Attempt<'_>, speculation: &Speculation) -> Instant {
+    let round_trip = attempt.adapter.env().group().round_trip();
+    speculation.validated_at() + VALIDATE_EVERY.max(ROUND_TRIPS_PER_VALIDATION * round_trip)
+}
+
+/// When a statement that is still running has to [take the deferred locks](take_deferred_locks).
+pub(crate) fn locks_due_at(attempt: &Attempt<'_>) -> Option<Instant> {
+    let speculation = attempt.request().speculation()?;
+    (speculation.has_deferred_locks()).then(|| due_at(attempt, speculation))
 }
 
 /// Notes that a statement runs on an unconfirmed state.
@@ -244,7 +261,8 @@ pub(crate) fn has_deferred_locks(attempt: &Attempt<'_>) -> bool {
     (attempt.request().speculation()).is_some_and(Speculation::has_deferred_locks)
 }
 
-/// Takes the deferred locks in the middle of a statement, which is about to wait or to draw numbers.
+/// Takes the deferred locks in the middle of a statement, which takes long, or is about to wait or to
+/// draw numbers.
 ///
 /// # Errors
 /// As [`validate`].

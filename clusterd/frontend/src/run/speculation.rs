@@ -13,8 +13,8 @@ use executor::transaction::load::spill_writes;
 use executor::transaction::locks;
 use executor::transaction::savepoint::begin_subtransaction;
 use executor::transaction::speculation::{
-    self, end_series, has_own_commit, is_worthwhile, may_skip_read_point, validate,
-    validate_by_commit,
+    self, end_series, give_back_drawn, has_own_commit, is_worthwhile, may_skip_read_point,
+    validate, validate_by_commit,
 };
 use fault_injection::Bug;
 use repr::error::{ErrorKind, Result};
@@ -81,7 +81,7 @@ fn mark(attempt: &mut Attempt<'_>) -> Result<SessionMark> {
     }
     Ok(SessionMark {
         block,
-        numbers: attempt.numbers().last_numbers(),
+        numbers: attempt.numbers_mut().begin_speculation(),
         notices: attempt.messages.notice_count(),
     })
 }
@@ -201,8 +201,11 @@ async fn prepare_next_attempt(session: &mut Session) -> Result<()> {
     attempt.adapter.metrics().failed_speculations.inc();
     let now = attempt.adapter.host().clock.now();
     attempt.request_mut().note_lost();
+    let given_back = give_back_drawn(&mut attempt);
     if attempt.txn.snapshot().read_point().is_some() {
-        advance_if_harmless(&mut attempt).await;
+        tokio::join!(given_back, advance_if_harmless(&mut attempt));
+    } else {
+        given_back.await;
     }
     let again = failed.again(mark(&mut attempt)?, now);
     attempt.request_mut().set_speculation(Box::new(again));

@@ -20,6 +20,7 @@ pub use protocol::sequences::{Draw, Drawn, Numbers};
 pub use restarts::RestartGuard;
 
 use bytes::Bytes;
+use catalog::session::Gateway;
 use catalog::{Catalog, Sequence, SequencePosition};
 use fault_injection::Bug;
 use host::{BoxFuture, Host, Instant};
@@ -32,7 +33,7 @@ use protocol::{Kind, Lane};
 use repr::error::Result;
 use repr::{Feature, GlobalId, SqlError};
 use restarts::Restarts;
-use spare::GivenNumbers;
+use spare::{GivenNumbers, SpareMessages};
 use state::state::{ReservedNumbers, SequenceValue};
 use state::{Command, Outcome, State};
 use std::collections::{BTreeMap, VecDeque};
@@ -91,6 +92,7 @@ pub struct Sequences {
     rounds: DrawRounds,
     leader_positions: Mutex<LeaderPositions>,
     restarts: Mutex<BTreeMap<GlobalId, Restarts>>,
+    spare_messages: Mutex<SpareMessages>,
 }
 
 /// The ranges of one sequence, in the order in which they were reserved.
@@ -133,7 +135,7 @@ impl ReservedRanges {
             count: taken.count,
             set_at: taken.set_at,
         };
-        self.given.add(numbers, taken.reserved_at);
+        self.given.add(numbers, &taken);
         Some(numbers)
     }
 
@@ -184,7 +186,7 @@ impl ReservedRanges {
 }
 
 impl Sequences {
-    pub fn new(env: Arc<Env>, host: Host) -> Arc<Sequences> {
+    pub fn new(env: Arc<Env>, host: Host, gateway: Gateway) -> Arc<Sequences> {
         Arc::new(Sequences {
             env,
             host,
@@ -192,6 +194,7 @@ impl Sequences {
             rounds: DrawRounds::new(),
             leader_positions: Mutex::default(),
             restarts: Mutex::default(),
+            spare_messages: Mutex::new(SpareMessages::new(gateway)),
         })
     }
 
@@ -436,9 +439,14 @@ mod tests {
     }
 
     #[test]
-    fn spare_numbers_come_back_once_and_only_if_they_are_the_last() {
+    fn spare_numbers_come_back_only_if_they_are_the_last() {
+        const UNUSED: SequencePosition = SequencePosition {
+            last_value: 1,
+            is_called: false,
+        };
         let mut held = ReservedRanges::default();
         held.ranges.extend([range(1, 5, 5), range(6, 20, 7)]);
+        held.ranges[0].before = UNUSED;
         let first = held.take(9).unwrap();
         held.take(4);
         let spare = |first_spare, count| Numbers {
@@ -454,21 +462,13 @@ mod tests {
         take_back(&mut held, spare(4, 6));
         assert_eq!(held.tail(&value(25, 7)), Some(0));
         assert_eq!(held.take(6), Some(spare(4, 6)));
-        // The message arrives again.
-        take_back(&mut held, spare(4, 6));
         assert_eq!(held.take(1), Some(spare(10, 1)));
         take_back(&mut held, spare(7, 3));
         assert_eq!(held.take(1), Some(spare(11, 1)));
-    }
-
-    #[cfg(debug_assertions)]
-    #[ignore = "a bug on purpose, for the whole process: see the crate `fault_injection`"]
-    #[test]
-    fn planted_second_return_of_spare_numbers_is_noticed() {
-        let planted = fault_injection::switch();
-        planted.choose(Some("h165"));
-        let test = spare_numbers_come_back_once_and_only_if_they_are_the_last;
-        assert!(std::panic::catch_unwind(test).is_err());
+        take_back(&mut held, spare(9, 3));
+        take_back(&mut held, spare(1, 8));
+        assert_eq!(held.ranges[0].before, UNUSED);
+        assert_eq!(held.take(2), Some(spare(1, 2)));
     }
 
     /// Only the last numbers of a sequence can be given back.

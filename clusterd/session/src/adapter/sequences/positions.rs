@@ -103,7 +103,7 @@ impl Sequences {
             RangesCall::Report => {}
             RangesCall::Release(id) => self.release_here(id).await,
             RangesCall::TakeBack(spare) => {
-                self.take_back(spare);
+                self.receive_spare(spare);
                 return Ok(RangesReport::default().encode().into());
             }
         }
