@@ -212,7 +212,8 @@ async fn check_cases(
     servers: &Servers,
     work: &Mutex<Work>,
 ) -> Result<()> {
-    let runner = Runner::connect(servers.targets(), options.dialect()).await?;
+    let runner =
+        Runner::connect(servers.targets(), options.dialect(), options.lag.is_some()).await?;
     let mut checker = Checker::new(runner, options.demands());
     let findings_max = match options.planted {
         Some(_) => 1,

@@ -4,8 +4,10 @@
 use super::case::{Case, Expectation, SESSIONS, Schedule, StepId};
 use super::locks::Rows;
 use super::session::Scope;
-use super::step::{QueueRead, Step};
-use super::themes::{ACCOUNTS, COUNTERS, FAMILIES, JOBS, MIGRATIONS, SEATS, TICKETS, TREES};
+use super::step::{Kind, QueueRead, Step};
+use super::themes::{
+    ACCOUNTS, BATCHES, COUNTERS, FAMILIES, JOBS, MIGRATIONS, SEATS, SWAPS, TICKETS, TREES,
+};
 use super::themes::{Theme, add_check, alter_type, create_unique_index};
 
 use Expectation::{AllCommit, OneConflict};
@@ -24,6 +26,7 @@ pub fn cases() -> Vec<Case> {
         queues(),
         migrations(),
         single_statements(),
+        stale_states(),
     ];
     groups.into_iter().flatten().collect()
 }
@@ -353,6 +356,26 @@ fn single_statements() -> Vec<Case> {
              when matched then delete when not matched then insert values (v.id, 1)",
         ),
     ]
+}
+
+/// Each session writes right after a commit of the other, because either may be on the lagging follower.
+/// They take several turns, because a node catches up when it first locks a table. Each turn begins with a
+/// query, because a session that its node has not caught up with asks for a read point.
+fn stale_states() -> Vec<Case> {
+    let mut rows = Script::new("stale-row", &BATCHES);
+    let mut names = Script::new("stale-name", &SWAPS);
+    for (key, (first, second)) in (3..9).zip([(A, B), (B, A)].into_iter().cycle()) {
+        rows = rows
+            .single(second, "select count(*) from stock")
+            .single(first, &format!("insert into stock values ({key}, 1, 1)"))
+            .single(second, &format!("update stock set n = 2 where id = {key}"));
+        let swap = Step::new("alter schema live swap with next").of_kind(Kind::Ddl);
+        names = names
+            .single(second, "select count(*) from live.purse")
+            .step(first, swap.in_scope(Scope::Single))
+            .single(second, &format!("insert into live.purse values ({key}, 0)"));
+    }
+    vec![rows.expecting(AllCommit), names.expecting(AllCommit)]
 }
 
 /// The steps of a case in the order of its schedule.

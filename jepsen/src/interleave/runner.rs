@@ -47,10 +47,12 @@ pub struct Runner {
     undo: BTreeSet<String>,
     /// A moving average of the time that steps take if they do not wait.
     step_time: Duration,
+    /// Whether a follower receives the log late.
+    has_lag: bool,
 }
 
 impl Runner {
-    pub async fn connect(targets: Vec<Target>, dialect: Dialect) -> Result<Runner> {
+    pub async fn connect(targets: Vec<Target>, dialect: Dialect, has_lag: bool) -> Result<Runner> {
         let control = Session::connect(&targets[0], dialect).await?;
         let schema = "drop schema if exists interleave cascade; create schema interleave";
         control.must(schema).await?;
@@ -66,6 +68,7 @@ impl Runner {
             indexes: 0,
             undo: BTreeSet::new(),
             step_time: PAUSE_MIN,
+            has_lag,
         })
     }
 
@@ -89,6 +92,10 @@ impl Runner {
 
     pub async fn interleave(&mut self, case: &Case, schedule: &Schedule) -> Result<History> {
         self.reset(case.theme()).await?;
+        if self.has_lag {
+            // A session that has met a stale state asks for read points first, for up to 256 requests.
+            self.reconnect(case).await?;
+        }
         if case.is_read_committed() {
             let setting = "set clusterd.isolation = 'read committed'";
             self.in_all_sessions(setting).await?;
@@ -104,8 +111,7 @@ impl Runner {
             // Closing the connections ends their statements, which may yet succeed.
             let undo = hung.iter().map(|(_, statement)| statement.undo.clone());
             self.undo.extend(undo.flatten());
-            self.sessions = connect_sessions(&self.targets, self.dialect).await?;
-            self.in_all_sessions(case.access().settings()).await?;
+            self.reconnect(case).await?;
             return Ok(History::new(events, Ending::Hung(hung)));
         }
         if case.is_read_committed() {
@@ -142,6 +148,11 @@ impl Runner {
         }
         let rows = self.rows(theme).await?;
         Ok(SerialRun { outcomes, rows })
+    }
+
+    async fn reconnect(&mut self, case: &Case) -> Result<()> {
+        self.sessions = connect_sessions(&self.targets, self.dialect).await?;
+        self.in_all_sessions(case.access().settings()).await
     }
 
     async fn reset(&mut self, theme: &'static Theme) -> Result<()> {
@@ -297,6 +308,8 @@ impl<'a> Run<'a> {
         Ok(true)
     }
 
+    /// An answer to a step ends the question. It may take until a lagging follower has caught up, and the
+    /// next step would then never meet a stale state.
     async fn ask_for_waits(&mut self) -> Result<()> {
         // The server may still name a session whose transaction has just ended.
         let sessions = self.runner.sessions.iter().enumerate();
@@ -305,7 +318,14 @@ impl<'a> Run<'a> {
             .map(|(_, session)| session.pid())
             .collect();
         for (session, step) in &mut self.running {
-            let blockers = self.runner.blockers(*session).await?;
+            let blockers = tokio::select! {
+                biased;
+                Some((session, outcome)) = self.answers.next() => {
+                    self.record(session, outcome?);
+                    break;
+                }
+                blockers = self.runner.blockers(*session) => blockers?,
+            };
             step.is_blocked = blockers.iter().any(|pid| active.contains(pid));
             step.waited |= step.is_blocked;
         }
@@ -318,7 +338,11 @@ impl<'a> Run<'a> {
         let Ok(Some((session, outcome))) = next else {
             return Ok(false);
         };
-        let outcome = outcome?;
+        self.record(session, outcome?);
+        Ok(true)
+    }
+
+    fn record(&mut self, session: usize, outcome: Outcome) {
         let step = self.running.remove(&session).expect("it was sent");
         if !step.waited {
             self.step_time = (self.step_time * 15 + step.sent_at.elapsed().min(PAUSE_MAX)) / 16;
@@ -344,6 +368,5 @@ impl<'a> Run<'a> {
             waited: step.waited,
             outcome,
         });
-        Ok(true)
     }
 }
