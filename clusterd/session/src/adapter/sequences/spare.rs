@@ -18,9 +18,9 @@ const SPARE_MAX: u64 = 1_000;
 
 /// The consecutive numbers that this node has given out last.
 #[derive(Default)]
-pub(super) struct GivenNumbers(Option<Run>);
+pub(super) struct GivenNumbers(Option<ConsecutiveNumbers>);
 
-struct Run {
+struct ConsecutiveNumbers {
     numbers: Numbers,
     before: SequencePosition,
     /// The log index of the last reservation of these numbers.
@@ -35,7 +35,7 @@ impl GivenNumbers {
             run.reserved_at = run.reserved_at.max(range.reserved_at);
             return;
         }
-        self.0 = Some(Run {
+        self.0 = Some(ConsecutiveNumbers {
             numbers,
             before: range.before,
             reserved_at: range.reserved_at,
