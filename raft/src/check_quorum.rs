@@ -58,6 +58,10 @@ impl CheckQuorum {
         }
     }
 
+    pub fn is_voter(&self, node: u64) -> bool {
+        self.lock().voters.contains(&node)
+    }
+
     /// Notes the answer of `peer` to an append of `term`.
     pub fn answered(&self, peer: u64, term: u64, now: Instant) {
         let mut heard = self.lock();

@@ -93,6 +93,9 @@ pub struct GroupConfig {
     pub relieve_interval: Duration,
     /// Limit on the bytes of proposals in flight. Further proposals wait.
     pub inflight_bytes_max: u32,
+    /// Larger appends reach a learner through its parent. For smaller ones, the further messages would
+    /// cost more than the leader saves.
+    pub direct_bytes_max: usize,
 }
 
 /// Fixed cost of replaying an entry, expressed in bytes: many small entries take longer than one
@@ -123,7 +126,15 @@ impl GroupConfig {
             log_keep_bytes: 16 << 20,
             relieve_interval: Duration::from_secs(5),
             inflight_bytes_max: 64 << 20,
+            direct_bytes_max: 16 << 10,
         }
+    }
+
+    /// Lowers the thresholds for a node whose tables are flushed at this size, so that tests with tiny
+    /// tables reach them.
+    pub fn scaled_to(mut self, tail_bytes: usize) -> GroupConfig {
+        self.direct_bytes_max = self.direct_bytes_max.min(tail_bytes / 64);
+        self
     }
 
     /// The replay cost of the log, see [`replay_cost`], at which the next snapshot is due after one

@@ -21,6 +21,7 @@ use openraft::{Raft, ServerState};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, watch};
 
 use crate::error::{GroupError, ProposeError, ReadError};
+use crate::learners::{InUse, usage};
 use crate::machine::{ErasedStateMachine, LOW_DISK_SHARE, Machine, Shared, StateMachine};
 use crate::network::Network;
 use crate::peers::{PeerError, Peers, Responder, RpcKind};
@@ -41,7 +42,7 @@ const PERMIT_BYTES: usize = 1024;
 const RELIEF_SHARE: u64 = 64;
 /// A member that lacks at most this many entries counts as caught up: under load some are always in
 /// flight.
-const LAG_ENTRIES_MAX: u64 = 256;
+pub(crate) const LAG_ENTRIES_MAX: u64 = 256;
 /// Pause between attempts while the group has no leader.
 const LEADER_RETRY: Duration = Duration::from_millis(2);
 /// How long a new learner has to hear of the change before it is removed.
@@ -164,7 +165,10 @@ impl<SM: StateMachine> RaftGroup<SM> {
         let before = self.inner.status.borrow().voters.clone();
         let last = self.progress().last;
         let mut metrics = self.inner.raft.metrics();
-        let has_log = |node: &u64| self.matched(*node) >= last;
+        let has_log = |node: &u64| {
+            self.hurry(*node);
+            self.matched(*node) >= last
+        };
         while !voters.difference(&before).all(has_log) {
             if !self.is_leader() || metrics.changed().await.is_err() {
                 return Err(self.inner.refused(&"this node no longer leads the group"));
@@ -469,7 +473,30 @@ impl<SM: StateMachine> RaftGroup<SM> {
     pub fn is_level(&self, node: u64) -> bool {
         let last = self.progress().last.unwrap_or(0);
         let matched = self.matched(node);
-        matched.is_some_and(|matched| matched + LAG_ENTRIES_MAX >= last)
+        let is_level = matched.is_some_and(|matched| matched + LAG_ENTRIES_MAX >= last);
+        if !is_level {
+            // A batch for an idle learner may have more entries than that.
+            self.hurry(node);
+        }
+        is_level
+    }
+
+    /// Has a learner get each entry at once for a while.
+    fn hurry(&self, node: u64) {
+        let shared = &self.inner.shared;
+        shared.learner_use.note(node, shared.host.clock.now());
+    }
+
+    /// Notes that somebody on this node needs new entries without delay. Otherwise a learner gets them
+    /// in batches.
+    pub fn note_use(&self) {
+        usage::note_use(&self.inner.shared, &*self.inner.confirmer.peers);
+    }
+
+    /// The same for as long as the result lives.
+    pub fn keep_in_use(&self) -> InUse {
+        self.note_use();
+        self.inner.shared.own_use.guard()
     }
 
     /// Index of the last entry that a member is known to have. Known only while this node leads.
@@ -653,7 +680,12 @@ impl Inner {
     ) -> Arc<Inner> {
         let (status, watched) = watch::channel(current_status(&raft));
         shared.set_role(&status.borrow());
-        let server = Arc::new(Server::new(shared.clone(), wal.clone(), raft.clone()));
+        let server = Arc::new(Server::new(
+            shared.clone(),
+            wal.clone(),
+            raft.clone(),
+            peers.clone(),
+        ));
         let confirmer = Confirmer {
             shared: shared.clone(),
             raft: raft.clone(),
@@ -1030,4 +1062,4 @@ async fn drive_snapshots(
     clippy::disallowed_methods,
     reason = "tests have deadlines of their own"
 )]
-mod tests;
+pub(crate) mod tests;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
-use host::metrics::{self, Histogram};
+use host::metrics::{self, Histogram, IntCounter};
 use host::{Host, Instant};
 use openraft::Snapshot;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
@@ -24,6 +24,8 @@ use crate::disk_check::DiskCheck;
 use crate::disks::Disks;
 use crate::error::{GroupError, SnapshotError};
 use crate::group::GroupStatus;
+use crate::learners::parents::Parents;
+use crate::learners::usage::{LearnerUse, OwnUse};
 use crate::read_index::ReadIndex;
 use crate::snapshot::{SnapshotDir, SnapshotFile};
 use crate::terms;
@@ -163,6 +165,11 @@ pub(crate) struct Shared {
     pub disk_check: DiskCheck,
     /// The committed position that followers need at once.
     pub commit_delay: Arc<CommitDelay>,
+    pub own_use: OwnUse,
+    pub learner_use: LearnerUse,
+    pub parents: Parents,
+    /// Bytes of the appends that this node has delivered as a parent.
+    pub delivered_bytes: IntCounter,
     /// A leader has different entries where this node has committed ones, see [`crate::committed`].
     /// It is refused.
     pub replaced: watch::Sender<bool>,
@@ -203,6 +210,13 @@ impl Shared {
             disks: Disks::default(),
             disk_check: DiskCheck::default(),
             commit_delay: Arc::default(),
+            own_use: OwnUse::default(),
+            learner_use: LearnerUse::default(),
+            parents: Parents::default(),
+            delivered_bytes: metrics::counter(
+                "clusterd_raft_delivered_bytes_total",
+                "Bytes of log entries that this node has passed on to learners for ENV's leader.",
+            ),
             replaced: watch::Sender::new(false),
             stopped: AtomicBool::new(false),
             fatal,
@@ -292,6 +306,10 @@ impl Shared {
         let follows = status.leader.is_some_and(|leader| leader != own);
         self.follows.store(follows, Ordering::Relaxed);
         self.check_quorum.set_voters(&status.voters);
+        let is_learner = follows && !status.voters.contains(&own);
+        self.own_use
+            .set_leader(status.leader.filter(|_| is_learner));
+        self.parents.set_members(status);
     }
 }
 

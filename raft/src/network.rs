@@ -25,13 +25,15 @@ use openraft::raft::{
 
 use crate::commit_delay;
 use crate::disk_check::NO_VOTE;
+use crate::learners::batches::BatchedRequests;
+use crate::learners::delivery::Route;
 use crate::machine::Shared;
 use crate::peers::{PeerError, Peers};
 use crate::rpc::{self, RpcKind, SnapshotPiece};
 use crate::snapshot::SnapshotFile;
 use crate::types::{Types, Vote};
 use crate::wal::{LogPos, Wal};
-use crate::{GroupId, Member};
+use crate::{GroupClass, GroupId, Member};
 
 /// Bytes of a snapshot in one request.
 const PIECE_BYTES: usize = 1 << 20;
@@ -56,6 +58,8 @@ impl RaftNetworkFactory<Types> for Network {
     async fn new_client(&mut self, target: u64, member: &Member) -> Client {
         let shared = self.shared.clone();
         let group = shared.config.group;
+        // A learner that is in use has not told a new leader yet.
+        shared.learner_use.note(target, shared.host.clock.now());
         Client {
             shared,
             wal: self.wal.clone(),
@@ -66,6 +70,7 @@ impl RaftNetworkFactory<Types> for Network {
             has: None,
             sends_heartbeats: false,
             losses: 0,
+            route: Route::default(),
         }
     }
 
@@ -91,6 +96,7 @@ pub(crate) struct Client {
     sends_heartbeats: bool,
     /// How often the [`pipeline`] has taken a request for lost since the target last caught up.
     losses: u32,
+    route: Route,
 }
 
 impl Client {
@@ -216,7 +222,18 @@ impl RaftNetworkV2<Types> for Client {
             host, commit_delay, ..
         } = &*self.shared;
         let input = commit_delay::with_entries(input, host.clock.clone(), commit_delay.clone());
-        Box::pin(std::future::ready(Ok(pipeline::send(self, input.boxed()))))
+        let mut requests = input.boxed();
+        if self.shared.config.class == GroupClass::Env {
+            let batched = BatchedRequests {
+                shared: self.shared.clone(),
+                wal: self.wal.clone(),
+                peers: self.peers.clone(),
+                target: self.target,
+                requests,
+            };
+            requests = batched.into_stream();
+        }
+        Box::pin(std::future::ready(Ok(pipeline::send(self, requests))))
     }
 
     async fn vote(

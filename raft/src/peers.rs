@@ -50,6 +50,16 @@ pub trait Peers: Send + Sync + 'static {
         true
     }
 
+    /// Whether all peers know the requests that make learners cheap. Releases before 0.5.0 do not.
+    fn accept_learner_requests(&self) -> bool {
+        true
+    }
+
+    /// Whether both nodes are known to be in one zone.
+    fn are_in_one_zone(&self, _one: u64, _other: u64) -> bool {
+        false
+    }
+
     /// The measured round trip to a node.
     fn round_trip(&self, _to: u64) -> Duration {
         Duration::ZERO

@@ -330,7 +330,7 @@ impl Confirmer {
             .peers
             .call(node, &member, group, kind, Bytes::new(), timeout);
         let answer = call.await.ok();
-        (node, answer.and_then(|body| rpc::decode_term(&body)))
+        (node, answer.and_then(|body| rpc::decode_number(&body)))
     }
 }
 

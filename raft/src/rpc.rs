@@ -12,13 +12,13 @@ use openraft::raft::{
 use crate::codec::{Reader, Writer};
 use crate::disks::DiskState;
 use crate::snapshot::{decode_meta, encode_meta};
-use crate::types::{SnapshotMeta, Types, Vote, log_entry, log_id, log_pos, raft_entry};
+use crate::types::{LogId, SnapshotMeta, Types, Vote, log_entry, log_id, log_pos, raft_entry};
 use crate::wal::{EntryKind, LogEntry, LogPos};
 
 /// Limit on the entries in one request.
 const ENTRIES_MAX: usize = 65_536;
 /// Limit on any byte string in a request.
-const BYTES_MAX: usize = 64 << 20;
+pub(crate) const BYTES_MAX: usize = 64 << 20;
 
 /// The kind of a request. The numbers are part of the wire format and never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -41,6 +41,14 @@ pub enum RpcKind {
     /// Like [`RpcKind::AppendEntries`], but the entry before these is in an earlier request, for
     /// which the receiver waits. See [`crate::Peers::accept_pipelining`].
     AppendNext,
+    /// A learner tells its leader that it is in use, see [`crate::learners`]. The body is its id.
+    InUse,
+    /// The leader asks a parent to deliver an append to a learner: a [`Delivery`].
+    Deliver,
+    /// An [`RpcKind::AppendEntries`] that a parent delivers.
+    DeliveredEntries,
+    /// An [`RpcKind::AppendNext`] that a parent delivers.
+    DeliveredNext,
 }
 
 impl RpcKind {
@@ -55,6 +63,10 @@ impl RpcKind {
             RpcKind::VotedTerm => 6,
             RpcKind::DiskReport => 7,
             RpcKind::AppendNext => 8,
+            RpcKind::InUse => 9,
+            RpcKind::Deliver => 10,
+            RpcKind::DeliveredEntries => 11,
+            RpcKind::DeliveredNext => 12,
         }
     }
 
@@ -69,6 +81,10 @@ impl RpcKind {
             6 => Some(RpcKind::VotedTerm),
             7 => Some(RpcKind::DiskReport),
             8 => Some(RpcKind::AppendNext),
+            9 => Some(RpcKind::InUse),
+            10 => Some(RpcKind::Deliver),
+            11 => Some(RpcKind::DeliveredEntries),
+            12 => Some(RpcKind::DeliveredNext),
             _ => None,
         }
     }
@@ -133,6 +149,51 @@ pub(crate) fn decode_append(bytes: &Bytes) -> Option<AppendEntriesRequest<Types>
         entries,
         leader_commit,
     })
+}
+
+/// An append for a learner, without its entries.
+#[derive(Clone, Debug)]
+pub(crate) struct Delivery {
+    pub learner: u64,
+    /// Whether the entry before these is in an earlier request.
+    pub is_next: bool,
+    pub vote: Vote,
+    pub prev_log_id: Option<LogId>,
+    pub leader_commit: Option<LogId>,
+    /// The last entry. With it, a log has all the others (Raft paper, section 5.3).
+    pub last: LogPos,
+}
+
+pub(crate) fn encode_delivery(delivery: &Delivery) -> Bytes {
+    let Delivery {
+        learner,
+        is_next,
+        vote,
+        prev_log_id,
+        leader_commit,
+        last,
+    } = delivery;
+    let mut w = Writer::default();
+    w.u64(*learner);
+    w.bool(*is_next);
+    w.vote(vote);
+    w.opt(prev_log_id.as_ref(), Writer::log_id);
+    w.opt(leader_commit.as_ref(), Writer::log_id);
+    w.log_id(&log_id(*last));
+    w.out.into()
+}
+
+pub(crate) fn decode_delivery(bytes: &Bytes) -> Option<Delivery> {
+    let mut r = Reader::new(bytes);
+    let delivery = Delivery {
+        learner: r.u64()?,
+        is_next: r.bool()?,
+        vote: r.vote()?,
+        prev_log_id: r.opt(Reader::log_id)?,
+        leader_commit: r.opt(Reader::log_id)?,
+        last: log_pos(&r.log_id()?),
+    };
+    r.end(delivery)
 }
 
 pub(crate) fn encode_appended(response: &AppendEntriesResponse<Types>) -> Bytes {
@@ -317,16 +378,17 @@ pub(crate) fn decode_piece_taken(bytes: &Bytes) -> Option<Vote> {
     r.end(vote)
 }
 
-pub(crate) fn encode_term(term: u64) -> Bytes {
+/// Encodes a term, or the id of a node.
+pub(crate) fn encode_number(number: u64) -> Bytes {
     let mut w = Writer::default();
-    w.u64(term);
+    w.u64(number);
     w.out.into()
 }
 
-pub(crate) fn decode_term(bytes: &Bytes) -> Option<u64> {
+pub(crate) fn decode_number(bytes: &Bytes) -> Option<u64> {
     let mut r = Reader::new(bytes);
-    let term = r.u64()?;
-    r.end(term)
+    let number = r.u64()?;
+    r.end(number)
 }
 
 /// A member's report about its disk.
@@ -487,8 +549,17 @@ mod tests {
         };
         check(&piece, encode_piece(&piece), decode_piece);
         check(&vote, encode_piece_taken(&vote), decode_piece_taken);
-        check(&7, encode_term(7), decode_term);
+        check(&7, encode_number(7), decode_number);
         let last = LogPos { term: 4, index: 9 };
+        let delivery = Delivery {
+            learner: 6,
+            is_next: true,
+            vote,
+            prev_log_id: Some(id(3, 6)),
+            leader_commit: None,
+            last,
+        };
+        check(&delivery, encode_delivery(&delivery), decode_delivery);
         let held = Some(DiskState { term: 5, last });
         let report = DiskReport {
             node: 3,
@@ -505,7 +576,7 @@ mod tests {
         for number in 0..=255 {
             assert_eq!(
                 RpcKind::from_u8(number).map_or(0, RpcKind::to_u8),
-                if number <= 8 { number } else { 0 }
+                if number <= 12 { number } else { 0 }
             );
         }
     }

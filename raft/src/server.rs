@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fault_injection::Bug;
 use host::{DiskFile, OpenMode};
 use openraft::Snapshot;
 use openraft::raft::AppendEntriesResponse;
@@ -14,8 +15,9 @@ use crate::committed::LocalLog;
 use crate::disk_check::{self, NO_VOTE};
 use crate::election;
 use crate::error::SnapshotError;
+use crate::learners::{delivery, usage};
 use crate::machine::{Machine, Shared, blocking};
-use crate::peers::PeerError;
+use crate::peers::{PeerError, Peers};
 use crate::rpc::{self, RpcKind, SnapshotPiece};
 use crate::snapshot::SnapshotFile;
 use crate::terms::Terms;
@@ -35,6 +37,7 @@ pub(crate) struct Server {
     shared: Arc<Shared>,
     wal: Arc<Wal>,
     raft: openraft::Raft<Types, Machine>,
+    peers: Arc<dyn Peers>,
     /// One transfer at a time; a new one replaces it.
     incoming: Mutex<Option<Incoming>>,
     /// Signalled when a piece of a snapshot has its turn.
@@ -42,11 +45,17 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    pub fn new(shared: Arc<Shared>, wal: Arc<Wal>, raft: openraft::Raft<Types, Machine>) -> Server {
+    pub fn new(
+        shared: Arc<Shared>,
+        wal: Arc<Wal>,
+        raft: openraft::Raft<Types, Machine>,
+        peers: Arc<dyn Peers>,
+    ) -> Server {
         Server {
             shared,
             wal,
             raft,
+            peers,
             incoming: Mutex::new(None),
             piece_taken: Notify::new(),
         }
@@ -54,30 +63,33 @@ impl Server {
 
     pub async fn respond(&self, kind: RpcKind, body: Bytes) -> Result<Bytes, PeerError> {
         match kind {
-            RpcKind::AppendEntries | RpcKind::AppendNext => {
-                let request = rpc::decode_append(&body).ok_or_else(unreadable)?;
-                let sent = request.entries.last().map(|entry| log_pos(&entry.log_id));
-                let leader = stored_vote(&request.vote);
-                if leader.term >= self.shared.read_index.term() {
-                    let now = self.shared.host.clock.now();
-                    self.shared.check_quorum.note_leader_contact(now);
-                }
-                if let (RpcKind::AppendNext, Some(previous)) = (kind, &request.prev_log_id) {
-                    self.wait_for_entry(log_pos(previous), leader.term).await;
-                }
-                let kept = LocalLog::new(&self.wal, &self.shared);
-                if let Some(index) = kept.replaced_by(&request) {
-                    return Err(refused(self.shared.keep_committed(leader.node, index)));
-                }
-                let response = self.raft.append_entries(request).await.map_err(refused)?;
-                let response = match (response, sent) {
-                    (AppendEntriesResponse::Success, Some(sent)) => self.appended(leader, sent),
-                    (AppendEntriesResponse::HigherVote(own), _) => {
-                        AppendEntriesResponse::HigherVote(self.next_term(leader, own))
-                    }
-                    (response, _) => response,
-                };
-                Ok(rpc::encode_appended(&response))
+            RpcKind::AppendEntries => self.append(&body, false).await,
+            RpcKind::AppendNext => self.append(&body, true).await,
+            // Only the leader's own messages may keep a voter from starting an election.
+            RpcKind::DeliveredEntries | RpcKind::DeliveredNext
+                if self.shared.check_quorum.is_voter(self.shared.config.node)
+                    && !Bug::VoterAcceptsParent.is_active() =>
+            {
+                Err(refused("a voter accepts no entries from a parent"))
+            }
+            RpcKind::DeliveredEntries => self.append(&body, false).await,
+            RpcKind::DeliveredNext => self.append(&body, true).await,
+            RpcKind::Deliver => {
+                let delivery = rpc::decode_delivery(&body).ok_or_else(unreadable)?;
+                let has_entries = self.wait_for_entry(delivery.last, delivery.vote.leader_id.term);
+                host::within(
+                    &*self.shared.host.clock,
+                    delivery::DELIVER_WITHIN,
+                    has_entries,
+                )
+                .await;
+                delivery::deliver(&self.shared, &self.wal, &*self.peers, &delivery).await
+            }
+            RpcKind::InUse => {
+                let learner = rpc::decode_number(&body).ok_or_else(unreadable)?;
+                let now = self.shared.host.clock.now();
+                self.shared.learner_use.note(learner, now);
+                Ok(Bytes::new())
             }
             RpcKind::Vote | RpcKind::PreVote | RpcKind::TransferLeader | RpcKind::VotedTerm
                 if !self.shared.disk_check.may_vote(&self.wal, &self.shared) =>
@@ -113,13 +125,44 @@ impl Server {
                     .map_err(refused)?;
                 Ok(rpc::encode_transferred(&response))
             }
-            RpcKind::VotedTerm => Ok(rpc::encode_term(self.shared.read_index.term())),
+            RpcKind::VotedTerm => Ok(rpc::encode_number(self.shared.read_index.term())),
             RpcKind::Snapshot => {
                 let piece = rpc::decode_piece(&body).ok_or_else(unreadable)?;
                 let vote = self.piece(piece).await?;
                 Ok(rpc::encode_piece_taken(&vote))
             }
         }
+    }
+
+    /// `is_next`: the entry before these is in an earlier request.
+    async fn append(&self, body: &Bytes, is_next: bool) -> Result<Bytes, PeerError> {
+        let request = rpc::decode_append(body).ok_or_else(unreadable)?;
+        let sent = request.entries.last().map(|entry| log_pos(&entry.log_id));
+        let leader = stored_vote(&request.vote);
+        if leader.term >= self.shared.read_index.term() {
+            let now = self.shared.host.clock.now();
+            self.shared.check_quorum.note_leader_contact(now);
+        }
+        // Heartbeats come here, too, so the guards need no timer.
+        if self.shared.own_use.has_guards() {
+            usage::note_use(&self.shared, &*self.peers);
+        }
+        if let Some(previous) = request.prev_log_id.as_ref().filter(|_| is_next) {
+            self.wait_for_entry(log_pos(previous), leader.term).await;
+        }
+        let kept = LocalLog::new(&self.wal, &self.shared);
+        if let Some(index) = kept.replaced_by(&request) {
+            return Err(refused(self.shared.keep_committed(leader.node, index)));
+        }
+        let response = self.raft.append_entries(request).await.map_err(refused)?;
+        let response = match (response, sent) {
+            (AppendEntriesResponse::Success, Some(sent)) => self.appended(leader, sent),
+            (AppendEntriesResponse::HigherVote(own), _) => {
+                AppendEntriesResponse::HigherVote(self.next_term(leader, own))
+            }
+            (response, _) => response,
+        };
+        Ok(rpc::encode_appended(&response))
     }
 
     /// Waits for an entry that an earlier request of the leader of `term` brings. If that request

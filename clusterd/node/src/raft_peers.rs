@@ -111,6 +111,19 @@ impl Peers for MeshPeers {
         self.storage.view().catalog().level.has(Feature::Pipelining)
     }
 
+    fn accept_learner_requests(&self) -> bool {
+        self.storage
+            .view()
+            .catalog()
+            .level
+            .has(Feature::LearnerDelivery)
+    }
+
+    fn are_in_one_zone(&self, one: u64, other: u64) -> bool {
+        let state = self.storage.view();
+        state.members().zones().are_same(NodeId(one), NodeId(other))
+    }
+
     fn round_trip(&self, to: u64) -> Duration {
         self.transport.round_trip(NodeId(to))
     }
@@ -137,6 +150,10 @@ fn message(group: GroupId, kind: RpcKind, body: Bytes) -> Message {
         RpcKind::Snapshot => Lane::Bulk,
         RpcKind::AppendEntries
         | RpcKind::AppendNext
+        | RpcKind::InUse
+        | RpcKind::Deliver
+        | RpcKind::DeliveredEntries
+        | RpcKind::DeliveredNext
         | RpcKind::Vote
         | RpcKind::PreVote
         | RpcKind::TransferLeader

@@ -305,4 +305,24 @@ bugs! {
     SpareNumbersKept = "h164",
     /// ENV's leader takes numbers back a second time, after it has given them out again.
     NumbersTakenBackTwice = "h165",
+    /// The chunks of large transactions do not wait in the queue of their CLUSTER.
+    ChunksBypassQueues = "h170",
+    /// A parent fills in entries by their indexes, without comparing terms.
+    ParentIgnoresTerms = "h171",
+    /// A voter accepts appends from a parent.
+    VoterAcceptsParent = "h172",
+    /// The leader goes on using a parent that has failed.
+    NoDirectDelivery = "h173",
+    /// A parent delivers entries to a node that is no member.
+    ParentServesRemovedNode = "h174",
+    /// A source commits its position before its streaming load.
+    PositionApartFromLoad = "h175",
+    /// The copy of a part on a pool node counts as durable.
+    PoolCopyCounted = "h175p",
+    /// Three nodes use streaming loads, whose parts have only two copies.
+    StreamingLoadWithTwoCopies = "h176",
+    /// A source goes on with loads while its table lacks a tree.
+    NoFallbackToLog = "h177",
+    /// A load leaves no notes of the keys that its rows refer to.
+    LoadLeavesNoKeyNotes = "h178",
 }

@@ -38,7 +38,7 @@ impl Applied {
 }
 
 #[derive(Clone, Default)]
-struct Toy {
+pub(crate) struct Toy {
     applied: Arc<Mutex<Applied>>,
     /// How often it was asked for its size.
     measured: Arc<AtomicU64>,
@@ -125,8 +125,8 @@ impl Fatals {
     }
 }
 
-struct Node {
-    group: RaftGroup<Toy>,
+pub(crate) struct Node {
+    pub group: RaftGroup<Toy>,
     toy: Toy,
     wal: Arc<Wal>,
 }
@@ -146,7 +146,7 @@ fn small_wal() -> WalConfig {
     }
 }
 
-fn config(node: u64) -> GroupConfig {
+pub(crate) fn config(node: u64) -> GroupConfig {
     let dir = PathBuf::from("/data/snapshots/env");
     GroupConfig {
         log_keep_bytes: 0,
@@ -175,7 +175,7 @@ async fn start(
     Ok(Node { group, toy, wal })
 }
 
-async fn alone(disk: &SimDisk, config: GroupConfig) -> Node {
+pub(crate) async fn alone(disk: &SimDisk, config: GroupConfig) -> Node {
     let node = start(disk, config, Arc::new(NoPeers), &Fatals::default())
         .await
         .unwrap();
@@ -184,7 +184,7 @@ async fn alone(disk: &SimDisk, config: GroupConfig) -> Node {
 }
 
 impl Node {
-    async fn stop(self) {
+    pub async fn stop(self) {
         self.group.shutdown().await;
         self.wal.close();
     }

@@ -51,7 +51,7 @@ impl Client {
                     // slow, it can still say whom it follows.
                     if clock.now().since(begun) > 2 * self.peers.round_trip(self.target) {
                         let kind = RpcKind::VotedTerm;
-                        terms.push(self.call(kind, Bytes::new(), interval, rpc::decode_term));
+                        terms.push(self.call(kind, Bytes::new(), interval, rpc::decode_number));
                     }
                 }
             }

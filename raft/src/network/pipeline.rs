@@ -10,11 +10,15 @@
 //! evidently lost: the transport has nothing left to deliver, and the follower has answered a
 //! heartbeat that was sent well after that. A follower answers heartbeats only when all that it has
 //! received is on disk, so the append's answer would have come first.
+//!
+//! A learner's large appends go [through its parent](delivery). Such an append also fails when the
+//! parent is silent, and then the leader sends the entries itself.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{BoxStream, FuturesOrdered};
 use host::{BoxFuture, Instant};
@@ -24,9 +28,10 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
 use super::append::SentAppend;
 use super::{Appended, Client, unreachable_because};
+use crate::learners::{delivery, parents};
 use crate::peers::PeerError;
 use crate::rpc::{self, RpcKind};
-use crate::types::{Types, log_id};
+use crate::types::{EntryPayload, Types, log_id};
 
 /// Limits on the appends in flight to one follower.
 const REQUESTS_MAX: usize = 32;
@@ -42,7 +47,7 @@ const RELAYED_BYTES_PER_MS: u64 = 256;
 const DOUBLINGS_MAX: u32 = 12;
 
 type Request = AppendEntriesRequest<Types>;
-type Answer = Result<AppendEntriesResponse<Types>, PeerError>;
+type Answer = Result<Bytes, PeerError>;
 
 /// Sends the requests, and returns their answers up to the first failure.
 pub(super) fn send<'a>(
@@ -79,12 +84,19 @@ struct AppendPipeline<'a> {
     is_open: bool,
     /// Whether a request was taken. openraft needs an answer to the first one.
     has_begun: bool,
-    /// The requests of `answers`, with their sizes in bytes.
-    in_flight: VecDeque<(SentAppend, usize)>,
+    /// The requests of `answers`.
+    in_flight: VecDeque<AppendInFlight>,
     answers: FuturesOrdered<BoxFuture<'static, Answer>>,
     /// The timer of [`AppendPipeline::check_progress`].
     check: BoxFuture<'static, ()>,
     progress: OldestRequest,
+}
+
+struct AppendInFlight {
+    sent: SentAppend,
+    /// The size of its commands.
+    bytes: usize,
+    parent: Option<u64>,
 }
 
 /// The state of the oldest request in flight, as of the last check.
@@ -117,7 +129,7 @@ impl AppendPipeline<'_> {
     }
 
     fn has_room(&self) -> bool {
-        let bytes: usize = self.in_flight.iter().map(|(_, bytes)| bytes).sum();
+        let bytes: usize = self.in_flight.iter().map(|append| append.bytes).sum();
         self.in_flight.is_empty()
             || self.in_flight.len() < REQUESTS_MAX
                 && bytes < BYTES_MAX
@@ -147,19 +159,48 @@ impl AppendPipeline<'_> {
         } else {
             RpcKind::AppendEntries
         };
-        let body = rpc::encode_append(request);
-        self.in_flight.push_back((sent, body.len()));
-        let answer = client.call(kind, body, ANSWER_WITHIN, rpc::decode_appended);
-        self.answers.push_back(Box::pin(answer));
+        let (shared, peers, target) = (&*client.shared, &*client.peers, client.target);
+        let bytes = command_bytes(&request);
+        let parent = (bytes > shared.config.direct_bytes_max)
+            .then(|| client.route.parent(shared, peers, target, &request))
+            .flatten();
+        let answer = match parent {
+            Some(parent) => {
+                let body = delivery::request(target, kind == RpcKind::AppendNext, request);
+                let (member, kind) = (shared.parents.member(parent), RpcKind::Deliver);
+                let member = member.unwrap_or_default();
+                peers.call(parent, &member, client.group, kind, body, ANSWER_WITHIN)
+            }
+            None => {
+                let body = rpc::encode_append(request);
+                peers.call(
+                    target,
+                    &client.member,
+                    client.group,
+                    kind,
+                    body,
+                    ANSWER_WITHIN,
+                )
+            }
+        };
+        self.in_flight.push_back(AppendInFlight {
+            sent,
+            bytes,
+            parent,
+        });
+        self.answers.push_back(answer);
         Ok(None)
     }
 
     fn accept(&mut self, answer: Answer) -> Appended {
-        let (sent, _) = self
-            .in_flight
-            .pop_front()
-            .expect("an answer has its request");
-        let answer = answer.map_err(|error| self.failure(error))?;
+        let unreadable = || PeerError::Refused("the answer cannot be decoded".to_owned());
+        let answer = answer.and_then(|bytes| rpc::decode_appended(&bytes).ok_or_else(unreadable));
+        let answer = answer.map_err(|error| self.fail_oldest(error))?;
+        let oldest = self.in_flight.pop_front();
+        let AppendInFlight { sent, parent, .. } = oldest.expect("an answer has its request");
+        if parent.is_some() {
+            self.client.route.note_success();
+        }
         self.progress = OldestRequest::New;
         if self.in_flight.is_empty() {
             self.client.losses = 0;
@@ -191,20 +232,29 @@ impl AppendPipeline<'_> {
                 node = target,
                 "a node is too far behind to catch up from the log, and gets a snapshot; check its link and its disk"
             );
-            return Err(self.failure(PeerError::Timeout));
+            return Err(self.fail_oldest(PeerError::Timeout));
+        }
+        let oldest = self.in_flight.front().expect("only a request is checked");
+        if oldest
+            .parent
+            .is_some_and(|parent| !parents::answers(shared, parent))
+        {
+            return Err(self.fail_oldest(PeerError::Timeout));
         }
         match self.progress {
             OldestRequest::New => self.progress = OldestRequest::InTransit,
-            OldestRequest::InTransit if peers.is_sending(*target) => {}
+            // The parent may still be receiving the entries.
+            OldestRequest::InTransit if peers.is_sending(oldest.parent.unwrap_or(*target)) => {}
             OldestRequest::InTransit => self.progress = OldestRequest::DeliveredBy(clock.now()),
             OldestRequest::DeliveredBy(delivered) => {
-                let bytes = self.in_flight.front().map_or(0, |(_, bytes)| *bytes as u64);
-                let relayed = Duration::from_millis(bytes / RELAYED_BYTES_PER_MS);
+                let relayed = Duration::from_millis(oldest.bytes as u64 / RELAYED_BYTES_PER_MS);
+                // A parent has to receive the entries, perhaps from its own parent, and to send them.
+                let hops = if oldest.parent.is_some() { 3 } else { 1 };
                 let margin =
-                    (2 * (interval + peers.round_trip(*target)) + relayed) * (1 << *losses);
+                    (2 * hops * (interval + peers.round_trip(*target)) + relayed) * (1 << *losses);
                 if shared.check_quorum.last_heartbeat(*target) > Some(delivered + margin) {
                     self.client.losses = (losses + 1).min(DOUBLINGS_MAX);
-                    return Err(self.failure(PeerError::Timeout));
+                    return Err(self.fail_oldest(PeerError::Timeout));
                 }
             }
         }
@@ -214,14 +264,32 @@ impl AppendPipeline<'_> {
     /// openraft purges no entries that a pipeline has yet to deliver.
     fn retains_too_much_log(&self) -> bool {
         let Client { shared, wal, .. } = &*self.client;
-        let previous = self.in_flight.front().and_then(|(sent, _)| sent.previous);
+        let previous = self
+            .in_flight
+            .front()
+            .and_then(|append| append.sent.previous);
         previous.map_or(0, |pos| pos.index) < shared.purge_to.load(Ordering::Relaxed)
             && (wal.disk_low()
                 || wal.segments() as u64 * wal.config().segment_bytes > LOG_BYTES_MAX)
     }
 
-    fn failure(&self, error: PeerError) -> RPCError<Types> {
-        self.client
-            .rpc_error(RPCTypes::AppendEntries, ANSWER_WITHIN, error)
+    fn fail_oldest(&mut self, mut error: PeerError) -> RPCError<Types> {
+        let client = &mut *self.client;
+        if let Some(parent) = self.in_flight.front().and_then(|append| append.parent) {
+            let node = client.target;
+            tracing::debug!(node, parent, %error, "a parent has not delivered entries; sending them directly");
+            client.route.note_failure(client.shared.host.clock.now());
+            // After any other error, openraft would pause before it sends the entries again.
+            error = PeerError::Timeout;
+        }
+        client.rpc_error(RPCTypes::AppendEntries, ANSWER_WITHIN, error)
     }
+}
+
+fn command_bytes(request: &Request) -> usize {
+    let sizes = request.entries.iter().map(|entry| match &entry.payload {
+        EntryPayload::Normal(payload) => payload.0.len(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => 0,
+    });
+    sizes.sum()
 }

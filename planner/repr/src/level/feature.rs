@@ -211,5 +211,13 @@ features! {
         LeadClaims,
         /// A gateway gives unused numbers of ordered sequences back to ENV's leader.
         SpareNumbers,
+        /// A proposal names the CLUSTER in whose queue it waits at ENV's leader.
+        ClusterQueues,
+        /// Idle learners get their entries in batches, and large appends from other members.
+        LearnerDelivery,
+        /// The small parts of a table are on three nodes, one of which flushes and merges it.
+        Homes,
+        /// The option TIMESTAMP INTERVAL of sources.
+        TimestampIntervals,
     }
 }
