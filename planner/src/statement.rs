@@ -261,6 +261,9 @@ fn plan_whole(
         Statement::Alter(alter) => alter::alter(scx, alter),
         Statement::Replan(replan) => drop::replan(scx.session, replan),
         Statement::Retain(retain) => retain::retain(scx, retain, params),
+        Statement::SetTimestampInterval(set) => {
+            ddl::timestamp_interval::set_timestamp_interval(scx.session, set)
+        }
         Statement::Refresh(name) => drop::refresh(scx.session, name),
         Statement::Truncate(truncate) => drop::truncate(scx.session, truncate),
         Statement::Policy(policy) => ddl::policy::policy_statement(scx.session, policy),

@@ -119,11 +119,19 @@ async fn run_locked(
         DdlPlan::CreateRetaining {
             create,
             for_us,
+            timestamp_interval_us,
             ttl,
         } => {
             let first = attempt.txn.catalog_changes().ops().len();
             let output = run_ddl(attempt, create, params, point).await?;
-            retain_created(attempt, first, *for_us, ttl.as_ref(), point)?;
+            retain_created(
+                attempt,
+                first,
+                *for_us,
+                *timestamp_interval_us,
+                ttl.as_ref(),
+                point,
+            )?;
             Ok(output)
         }
         DdlPlan::CreateSink(sink) => Box::pin(create_sink(attempt, sink, point)).await,
@@ -479,6 +487,10 @@ fn catalog_ops(
             let (item, for_us) = (*id, *for_us);
             ops.push(CatalogOp::Retain { item, for_us });
             Ok(ops)
+        }
+        DdlPlan::SetTimestampInterval { id, us } => {
+            let (source, us) = (*id, *us);
+            Ok(vec![CatalogOp::SetTimestampInterval { source, us }])
         }
         DdlPlan::Replan { id, kind } => want_replan(catalog, *id, *kind),
         DdlPlan::AlterSequence(alter) => Ok(alter_sequence_ops(alter)),

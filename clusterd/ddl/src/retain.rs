@@ -1,10 +1,11 @@
-//! RETAIN HISTORY and TTL in a CREATE statement.
+//! RETAIN HISTORY, TIMESTAMP INTERVAL and TTL in a CREATE statement.
 
 use crate::function::with_definitions;
 use catalog::Catalog;
 use catalog::source::TableOrigin;
 use executor::transaction::catalog_ops::add_ops;
 use planner::statement::can_retain;
+use planner::statement::ddl::timestamp_interval::{can_gather, cannot_gather};
 use planner::statement::ddl::ttl::{TtlOptions, cannot_expire};
 use repr::error::Result;
 use session::Attempt;
@@ -16,6 +17,7 @@ pub(crate) fn retain_created(
     attempt: &mut Attempt<'_>,
     first: usize,
     for_us: Option<u64>,
+    timestamp_interval_us: Option<u64>,
     ttl: Option<&TtlOptions>,
     point: &ReadPoint,
 ) -> Result<()> {
@@ -35,6 +37,16 @@ pub(crate) fn retain_created(
         .get(first..)
         .unwrap_or_default();
     let mut ops = Vec::from_iter(created.iter().filter_map(retain));
+    if timestamp_interval_us.is_some() {
+        let source = created.iter().find_map(|op| match op {
+            CatalogOp::CreateItem(item) if can_gather(item) => Some(item.id),
+            _ => None,
+        });
+        ops.push(CatalogOp::SetTimestampInterval {
+            source: source.ok_or_else(cannot_gather)?,
+            us: timestamp_interval_us,
+        });
+    }
     if let Some(ttl) = ttl {
         ops.push(expire_created(
             attempt.txn.snapshot().view(point).0.catalog(),

@@ -643,6 +643,7 @@ fn log_op(catalog: &Catalog, op: &CatalogOp) {
         | CatalogOp::SetAccessToken { .. }
         | CatalogOp::AllowConnections { .. }
         | CatalogOp::Retain { .. }
+        | CatalogOp::SetTimestampInterval { .. }
         | CatalogOp::BeginReplacement { .. }
         | CatalogOp::EndReplacement { .. }
         | CatalogOp::PutExternal(_)

@@ -469,6 +469,14 @@ impl Names<'_> {
                 let deed = item.and_then(|item| self.of_item("alter", &item, details));
                 deed.into_iter().collect()
             }
+            CatalogOp::SetTimestampInterval { source, us } => {
+                let details = match us {
+                    Some(us) => format!("timestamp interval {} ms", us / 1000),
+                    None => "reset timestamp interval".to_owned(),
+                };
+                let item = self.item(*source);
+                Vec::from_iter(item.and_then(|item| self.of_item("alter", &item, details)))
+            }
             CatalogOp::AllowConnections { database, allowed } => {
                 let details = format!("allow_connections {allowed}");
                 vec![self.about("alter", &Subject::Database(*database), details)]

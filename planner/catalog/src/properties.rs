@@ -22,6 +22,8 @@ pub struct ItemProperties {
     pub security: Option<Arc<RelationSecurity>>,
     /// Whether an index lacks the columns that its table got later.
     pub is_narrow: bool,
+    /// TIMESTAMP INTERVAL: for how long a fast source gathers rows for one commit.
+    pub timestamp_interval_us: Option<u64>,
 }
 
 /// How much history an item keeps: see `state::State::retained_from`.
@@ -44,6 +46,7 @@ static DEFAULTS: ItemProperties = ItemProperties {
     retention: None,
     security: None,
     is_narrow: false,
+    timestamp_interval_us: None,
 };
 
 impl Properties {
@@ -102,6 +105,7 @@ enum StoredProperty {
     Retention(Retention),
     Security(Arc<RelationSecurity>),
     Narrow,
+    TimestampInterval(u64),
 }
 
 impl From<ItemProperties> for Vec<StoredProperty> {
@@ -110,11 +114,13 @@ impl From<ItemProperties> for Vec<StoredProperty> {
             retention,
             security,
             is_narrow,
+            timestamp_interval_us,
         } = properties;
         let list = [
             retention.map(StoredProperty::Retention),
             security.map(StoredProperty::Security),
             is_narrow.then_some(StoredProperty::Narrow),
+            timestamp_interval_us.map(StoredProperty::TimestampInterval),
         ];
         list.into_iter().flatten().collect()
     }
@@ -128,6 +134,9 @@ impl From<Vec<StoredProperty>> for ItemProperties {
                 StoredProperty::Retention(retention) => properties.retention = Some(retention),
                 StoredProperty::Security(security) => properties.security = Some(security),
                 StoredProperty::Narrow => properties.is_narrow = true,
+                StoredProperty::TimestampInterval(us) => {
+                    properties.timestamp_interval_us = Some(us)
+                }
             }
         }
         properties

@@ -81,10 +81,16 @@ pub enum DdlPlan {
         kind: ObjectKind,
         for_us: Option<u64>,
     },
-    /// Runs `create`, with RETAIN HISTORY or a TTL on the new object.
+    /// SET or RESET of a source's TIMESTAMP INTERVAL.
+    SetTimestampInterval {
+        id: GlobalId,
+        us: Option<u64>,
+    },
+    /// Runs `create`, with RETAIN HISTORY, TIMESTAMP INTERVAL or a TTL on the new object.
     CreateRetaining {
         create: Arc<DdlPlan>,
         for_us: Option<u64>,
+        timestamp_interval_us: Option<u64>,
         ttl: Option<crate::statement::ddl::ttl::TtlOptions>,
     },
     /// CASCADE has added the tables that refer to those that are named.
@@ -397,6 +403,7 @@ impl DdlPlan {
             | DdlPlan::AlterDatabase(_)
             | DdlPlan::Replan { .. }
             | DdlPlan::Retain { .. }
+            | DdlPlan::SetTimestampInterval { .. }
             | DdlPlan::Comment { .. }
             | DdlPlan::CreateSequence(_)
             | DdlPlan::AlterSequence(_)

@@ -17,6 +17,7 @@ pub mod sequence;
 pub mod table;
 pub(super) mod taken;
 pub(crate) mod temporary;
+pub mod timestamp_interval;
 pub mod ttl;
 pub(crate) mod types;
 pub(super) mod view;

@@ -517,7 +517,9 @@ impl<'a> Authorizer<'a> {
                 self.check_owner(Subject::Item(*id))?;
                 self.check_new_plans(self.catalog, &[*id])
             }
-            DdlPlan::Retain { id, .. } => self.check_owner(Subject::Item(*id)),
+            DdlPlan::Retain { id, .. } | DdlPlan::SetTimestampInterval { id, .. } => {
+                self.check_owner(Subject::Item(*id))
+            }
             DdlPlan::CreateRetaining { create, .. } => self.check_ddl(create),
             DdlPlan::Truncate { restart, .. } => {
                 let mut restart = restart.iter();

@@ -107,6 +107,7 @@ pub enum Statement {
     Alter(Alter),
     Replan(Replan),
     Retain(Box<Retain>),
+    SetTimestampInterval(Box<SetTimestampInterval>),
     /// `REFRESH MATERIALIZED VIEW name`.
     Refresh(ObjectName),
     Truncate(Truncate),
@@ -238,10 +239,11 @@ impl Statement {
 #[allow(clippy::large_enum_variant)]
 #[derive(Clone, Debug, PartialEq)]
 pub enum Retain {
-    /// `create` is the statement without RETAIN HISTORY and the options of a TTL.
+    /// `create` is the statement without RETAIN HISTORY, TIMESTAMP INTERVAL and the options of a TTL.
     Create {
         create: Statement,
         interval: Option<String>,
+        timestamp_interval: Option<String>,
         ttl: Vec<WithOption>,
     },
     Alter {
@@ -251,6 +253,15 @@ pub enum Retain {
         /// `None`: RESET.
         interval: Option<String>,
     },
+}
+
+/// `ALTER SOURCE ... SET (TIMESTAMP INTERVAL ...)`
+#[derive(Clone, Debug, PartialEq)]
+pub struct SetTimestampInterval {
+    pub source: ObjectName,
+    pub if_exists: bool,
+    /// `None`: RESET.
+    pub interval: Option<String>,
 }
 
 /// The hint for statements of two-phase commit.

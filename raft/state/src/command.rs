@@ -564,6 +564,11 @@ pub enum CatalogOp {
         relation: GlobalId,
         security: RelationSecurity,
     },
+    /// Sets or resets a source's TIMESTAMP INTERVAL. From feature level 4 on.
+    SetTimestampInterval {
+        source: GlobalId,
+        us: Option<u64>,
+    },
 }
 
 impl CatalogOp {

@@ -194,6 +194,7 @@ impl<'a> AccessMode<'a> {
                 changes: from_ref(id),
                 ..writes(alter_tag(*kind))
             },
+            DdlPlan::SetTimestampInterval { .. } => writes(alter_tag(ObjectKind::Source)),
             DdlPlan::Comment { .. } => writes("COMMENT"),
             DdlPlan::CreateTableLike { .. } => writes("CREATE TABLE"),
             DdlPlan::Lock { tables, .. } => AccessMode {
@@ -273,6 +274,7 @@ pub fn needs_read_point(statement: &Statement) -> bool {
         | Statement::Alter(_)
         | Statement::Replan(_)
         | Statement::Retain(_)
+        | Statement::SetTimestampInterval(_)
         | Statement::Refresh(_)
         | Statement::Truncate(_)
         | Statement::Comment(_)

@@ -2,6 +2,7 @@
 
 use super::alter::skipped;
 use super::rules::predicate_of;
+use super::timestamp_interval::{cannot_gather, interval_us};
 use super::ttl::{TtlOptions, cannot_expire, ttl_options};
 use crate::params::ParamTypes;
 use crate::plans::{DdlPlan, Plan};
@@ -34,8 +35,13 @@ pub(crate) fn retain(
         Retain::Create {
             create,
             interval,
+            timestamp_interval,
             ttl,
         } => {
+            let timestamp_interval_us = timestamp_interval
+                .as_deref()
+                .map(|text| interval_us(scx.session, text))
+                .transpose()?;
             let for_us = interval
                 .as_deref()
                 .map(|text| retained_us(scx.session, text))
@@ -44,6 +50,7 @@ pub(crate) fn retain(
                 scx,
                 create,
                 for_us,
+                timestamp_interval_us,
                 TtlOptions::among(scx.session, ttl)?,
                 params,
             )
@@ -72,6 +79,7 @@ fn create_retaining(
     scx: &StatementContext<'_>,
     create: &Statement,
     for_us: Option<u64>,
+    timestamp_interval_us: Option<u64>,
     ttl: Option<TtlOptions>,
     params: &mut ParamTypes,
 ) -> Result<Plan, SqlError> {
@@ -82,6 +90,11 @@ fn create_retaining(
     match plan {
         // IF NOT EXISTS
         exists @ Plan::NoOp { .. } => Ok(exists),
+        plan if timestamp_interval_us.is_some()
+            && !matches!(plan, Plan::Ddl(DdlPlan::Ingest(_))) =>
+        {
+            Err(cannot_gather())
+        }
         Plan::Ddl(
             create @ (DdlPlan::CreateTable(_)
             | DdlPlan::CreateTableAs(_)
@@ -94,6 +107,7 @@ fn create_retaining(
         ) => Ok(Plan::Ddl(DdlPlan::CreateRetaining {
             create: Arc::new(create),
             for_us,
+            timestamp_interval_us,
             ttl,
         })),
         _ if ttl.is_some() => Err(cannot_expire()),
@@ -149,8 +163,8 @@ pub fn can_retain(item: &Item) -> bool {
     item.plan().is_some() || item.shard().is_some() && !item.has_progress()
 }
 
-/// Adds the item's RETAIN HISTORY, TTL and security options to the statement that creates it. The
-/// stored text does not have them.
+/// Adds the item's RETAIN HISTORY, TIMESTAMP INTERVAL, TTL and security options to the statement that
+/// creates it. The stored text does not have them.
 pub(crate) fn with_options(catalog: &Catalog, item: &Item, sql: String) -> String {
     let retention = catalog
         .properties
@@ -162,7 +176,16 @@ pub(crate) fn with_options(catalog: &Catalog, item: &Item, sql: String) -> Strin
             .iter()
             .map(|(name, value)| format!("{} = {}", name.to_uppercase(), literal(value))),
     );
-    let mut options = Vec::from_iter(retention.iter().chain(&ttl).map(String::as_str));
+    let gathering = (catalog.properties.of(item.id).timestamp_interval_us).map(|us| {
+        let text = if us == 0 {
+            "0".to_owned()
+        } else {
+            interval_text(us)
+        };
+        format!("TIMESTAMP INTERVAL = '{text}'")
+    });
+    let options = retention.iter().chain(&gathering).chain(&ttl);
+    let mut options = Vec::from_iter(options.map(String::as_str));
     if item.query_sql().is_some() {
         options.extend(catalog.security_of(item.id).view_options());
     }

@@ -105,6 +105,11 @@ impl State {
                 rules::set_rules(self.catalog_mut(), *table, rules, ids)?
             }
             CatalogOp::Retain { item, for_us } => self.retain(*item, *for_us)?,
+            CatalogOp::SetTimestampInterval { source, us } => {
+                self.catalog.item(*source).ok_or(Outcome::CatalogMoved)?;
+                let properties = &mut self.catalog_mut().properties;
+                properties.change(*source, |of| of.timestamp_interval_us = *us);
+            }
             CatalogOp::OnCommit { table, action } => {
                 temporary::set_on_commit(self.catalog_mut(), *table, *action)?
             }

@@ -420,6 +420,15 @@ fn allowed_nodes_keep_their_bytes() {
     assert_eq!(restored.catalog(), state.catalog());
 }
 
+#[cfg(debug_assertions)]
+#[ignore = "a bug on purpose, for the whole process: see the crate `fault_injection`"]
+#[test]
+fn planted_copy_on_a_pool_node_is_noticed() {
+    let planted = fault_injection::switch();
+    planted.choose(Some("h175p"));
+    assert!(std::panic::catch_unwind(the_pool_keeps_its_bytes).is_err());
+}
+
 #[test]
 fn the_pool_keeps_its_bytes() {
     use catalog::size::{ClusterSize, ReplicaSize, ServiceId};
@@ -603,10 +612,11 @@ fn the_properties_of_an_item_keep_their_bytes_and_go_with_it() {
         retention: Some(Retention { for_us: 7, from: 8 }),
         security: Some(Arc::new(security)),
         is_narrow: true,
+        timestamp_interval_us: Some(9),
     };
     assert_eq!(
         repr::codec::encode(1, &properties),
-        [1, 3, 0, 7, 8, 1, 1, 0, 0, 0, 0, 2]
+        [1, 4, 0, 7, 8, 1, 1, 0, 0, 0, 0, 2, 3, 9]
     );
     let table = GlobalId(16384);
     for level in [Level(3), Level(4)] {

@@ -18,6 +18,7 @@ use crate::parse::ddl::constraint_notes::constraint_notes;
 use crate::parse::ddl::function::{alter_function, function_keyword};
 use crate::parse::ddl::retain::{alter_retain, peek_retain};
 use crate::parse::ddl::sequence::alter_sequence;
+use crate::parse::ddl::timestamp_interval::{alter_timestamp_interval, peek_timestamp_interval};
 use crate::parse::ddl::types::{alter_type, type_keyword};
 use crate::parse::option::parenthesized_options;
 use crate::parse::{Parse, StatementParser, admin, object_kind, unsupported_kind};
@@ -83,6 +84,9 @@ pub(crate) fn alter(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     }
     if kind == ObjectKind::Source && peek_source_change(parser) {
         return alter_source(parser, name, if_exists);
+    }
+    if kind == ObjectKind::Source && peek_timestamp_interval(parser) {
+        return alter_timestamp_interval(parser, name, if_exists);
     }
     if peek_retain(parser) {
         return alter_retain(parser, kind, name, if_exists);

@@ -1,9 +1,10 @@
-//! RETAIN HISTORY, TTL and TTL_COLUMN.
+//! RETAIN HISTORY, TTL, TTL_COLUMN and TIMESTAMP INTERVAL.
 //!
 //! The options mean the same in every CREATE, so they are cut out before the rest is parsed.
 
 use crate::ast::{ObjectKind, Retain, Statement, WithOption};
 use crate::parse::ddl::create;
+use crate::parse::ddl::timestamp_interval::timestamp_interval;
 use crate::parse::option::options;
 use crate::parse::{Parse, StatementParser, is_word};
 use repr::{SqlError, SqlState};
@@ -14,11 +15,15 @@ use std::ops::Range;
 /// Any CREATE, with or without the options.
 pub(crate) fn create_retaining(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     let start = parser.sqlparser.index();
-    let (mut interval, mut ttl) = (None, Vec::<WithOption>::new());
+    let (mut interval, mut gathers_for, mut ttl) = (None, None, Vec::<WithOption>::new());
     while let Some((option, cut)) = find_option(&parser.tokens, start) {
         let mut front = StatementParser::new(parser.source, parser.tokens[option].to_vec());
         let is_repeated = if front.peek_words(&["RETAIN"]) {
             interval.replace(retain_history(&mut front)?).is_some()
+        } else if front.peek_words(&["TIMESTAMP"]) {
+            gathers_for
+                .replace(timestamp_interval(&mut front)?)
+                .is_some()
         } else {
             ttl.extend(options(&mut front)?);
             ttl.split_last()
@@ -37,7 +42,7 @@ pub(crate) fn create_retaining(parser: &mut StatementParser<'_>) -> Parse<Statem
             .next()
             .map(|first| first.span.start.column);
     }
-    if interval.is_none() && ttl.is_empty() {
+    if interval.is_none() && gathers_for.is_none() && ttl.is_empty() {
         return create::create(parser);
     }
     parser.restart_at(start);
@@ -46,6 +51,7 @@ pub(crate) fn create_retaining(parser: &mut StatementParser<'_>) -> Parse<Statem
         create => Statement::Retain(Box::new(Retain::Create {
             create,
             interval,
+            timestamp_interval: gathers_for,
             ttl,
         })),
     })
@@ -105,6 +111,7 @@ fn find_option(tokens: &[TokenWithSpan], start: usize) -> Option<(Range<usize>, 
         let ends_option = depth == 1 && matches!(token.token, Token::Comma | Token::RParen);
         if let Some(with) = with.filter(|_| ends_option)
             && (is(before + 1, "retain") && is(before + 2, "history")
+                || is(before + 1, "timestamp") && is(before + 2, "interval")
                 || is(before + 1, "ttl")
                 || is(before + 1, "ttl_column"))
         {

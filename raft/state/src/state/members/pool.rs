@@ -158,7 +158,7 @@ impl Members {
 
     /// Whether a copy on this node makes a part more durable.
     pub fn counts_as_holder(&self, node: NodeId) -> bool {
-        !self.is_pool_node(node)
+        (!self.is_pool_node(node) || fault_injection::Bug::PoolCopyCounted.is_active())
             && self
                 .nodes()
                 .get(&node)
