@@ -6,6 +6,7 @@ mod clusters;
 mod ddl;
 mod digest;
 mod holds;
+mod homes;
 mod init;
 mod key_uses;
 mod locks;
@@ -43,6 +44,7 @@ use catalog::Catalog;
 use catalog::session::Session;
 
 pub use holds::{Holds, InputHold};
+pub use homes::{WriterNodes, shard_rank};
 pub use init::{DEFAULT_DATABASE, DEFAULT_REPLICA, DEFAULT_SCHEMA};
 use key_uses::KeyUses;
 pub use locks::{LOCKS_MAX, LockEntry, Locks};

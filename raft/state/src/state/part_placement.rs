@@ -6,16 +6,21 @@
 //! with the fewest, until none is far above the mean. An override lasts as long as its part, so
 //! nothing moves back.
 //!
-//! Zones come before both: a part gets a second copy in a zone only if no further zone has room.
+//! A part that is a whole run will soon be merged, and is on the [home](super::homes) of its table
+//! instead. The other parts of a source's table stay within the PLACEMENT of its CLUSTER.
+//!
+//! Zones come before all this: a part gets a second copy in a zone only if no further zone has
+//! room.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parts::PartId;
-use repr::{NodeId, ShardId};
+use repr::{Feature, NodeId, ShardId};
+use table_engine::shard::Shard;
 
 use super::manifest::ManifestRules;
-use super::{COPIES, ListedPart, State};
+use super::{COPIES, ListedPart, State, WriterNodes};
 use crate::Zones;
 
 /// A node may have this much more of a table than the mean.
@@ -24,17 +29,50 @@ const TOLERANCE_PERCENT: u64 = 5;
 const MOVES_MAX: usize = 64;
 /// All overrides are in one log entry.
 const OVERRIDES_MAX: usize = 10_000;
+/// A table is copied to all nodes only when it has had no load for this long. Otherwise all nodes
+/// would receive every row of a fast source.
+const EVERYWHERE_AFTER_US: u64 = 60_000_000;
+/// The writer of a load keeps its small parts for this long, because it is likely to read them.
+const KEPT_BY_WRITER_US: u64 = 5_000_000;
 
 pub struct PartPlacement<'a> {
     candidates: Vec<NodeId>,
     everywhere: BTreeSet<ShardId>,
+    /// Empty below [`Feature::Homes`].
+    homes: BTreeMap<ShardId, TableHome>,
     state: &'a State,
+}
+
+/// The facts about a table that bind some of its parts to certain nodes.
+struct TableHome {
+    writers: WriterNodes,
+    small_parts: BTreeSet<PartId>,
+    is_being_loaded: bool,
+    keeps_parts_at_writer: bool,
+}
+
+impl TableHome {
+    fn of(state: &State, shard: &Shard) -> TableHome {
+        let earlier = shard.earlier().iter().map(|(_, earlier)| &**earlier);
+        let trees = earlier.chain([shard]).flat_map(|of| &of.forest().trees);
+        let runs = trees.flat_map(|tree| &tree.runs);
+        TableHome {
+            writers: state.writer_nodes(shard.id),
+            small_parts: runs
+                .filter(|run| run.0.len() == 1)
+                .map(|run| run.0[0].part.id)
+                .collect(),
+            is_being_loaded: state.had_load_within(shard, EVERYWHERE_AFTER_US),
+            keeps_parts_at_writer: state.had_load_within(shard, KEPT_BY_WRITER_US),
+        }
+    }
 }
 
 /// What [`PartPlacement::balanced_overrides`] depends on. It names parts without keeping them alive.
 #[derive(PartialEq)]
 pub struct BalanceInputs {
     parts_hash: u64,
+    catalog_version: u64,
     rules: Arc<ManifestRules>,
     nodes: Vec<NodeId>,
     zones: Zones,
@@ -48,6 +86,7 @@ impl State {
             .map(|(id, listed)| id.hash_with(listed.holders.len() as u64));
         BalanceInputs {
             parts_hash: hashes.fold(0, u64::wrapping_add),
+            catalog_version: self.catalog.version,
             rules: Arc::clone(&self.manifest.rules),
             nodes: self.members.active_core_nodes().collect(),
             zones: self.members.zones().clone(),
@@ -72,11 +111,14 @@ impl State {
                 total = total.saturating_add(*bytes);
                 total <= policy.everywhere_bytes
             });
+        let has_homes = self.catalog.level.has(Feature::Homes);
+        let with_home = self
+            .shards()
+            .filter(|shard| has_homes && shard.parts().next().is_some());
         PartPlacement {
-            candidates: self
-                .members
-                .active_core_nodes()
-                .filter(|node| !policy.absent.contains(node))
+            candidates: self.storage_nodes(),
+            homes: with_home
+                .map(|shard| (shard.id, TableHome::of(self, shard)))
                 .collect(),
             everywhere: smallest.map(|(_, shard)| shard).collect(),
             state: self,
@@ -96,15 +138,18 @@ impl PartPlacement<'_> {
                     || (id.era, id.node) == (since.era, *node) && id >= *since
             })
         };
+        let (home, own_home) = (self.homes.get(&listed.shard), self.home_of_small(listed));
+        let rank = |node: &NodeId| match own_home {
+            Some(home) => home.writers.home_rank(listed.shard, *node),
+            None => {
+                let is_excluded = home.is_some_and(|home| home.writers.excludes(*node));
+                let is_preferred = preferred.is_some_and(|nodes| nodes.contains(node));
+                let distance = 2 * u8::from(is_excluded) + u8::from(!is_preferred);
+                (distance, listed.part.id.hash_with(node.0))
+            }
+        };
         let mut nodes = self.candidates.clone();
-        nodes.sort_by_key(|node| {
-            let is_preferred = preferred.is_some_and(|nodes| nodes.contains(node));
-            (
-                lacks_room(node),
-                !is_preferred,
-                listed.part.id.hash_with(node.0),
-            )
-        });
+        nodes.sort_by_key(|node| (lacks_room(node), rank(node)));
         self.state.members.zones().spread(&mut nodes, 1);
         nodes.sort_by_key(lacks_room);
         if self.everywhere.contains(&listed.shard) {
@@ -112,13 +157,25 @@ impl PartPlacement<'_> {
         } else {
             nodes.truncate(COPIES);
         }
+        if home.is_some_and(|home| home.is_being_loaded) && nodes.len() > COPIES {
+            let further = nodes.split_off(COPIES).into_iter();
+            nodes.extend(further.filter(|node| listed.holders.contains(node)));
+        }
         nodes
+    }
+
+    /// The home of the part's table, if the part belongs there.
+    fn home_of_small(&self, listed: &ListedPart) -> Option<&TableHome> {
+        let home = self.homes.get(&listed.shard);
+        home.filter(|home| home.small_parts.contains(&listed.part.id))
     }
 
     /// Whether the part has all its copies without that of this node.
     pub fn is_spare_copy(&self, listed: &ListedPart, node: NodeId) -> bool {
+        let is_kept = |home: &TableHome| home.keeps_parts_at_writer && listed.part.id.node == node;
         let wanted = self.nodes_for(listed);
-        wanted.len() >= self.state.members.durable_copies()
+        !self.home_of_small(listed).is_some_and(is_kept)
+            && wanted.len() >= self.state.members.durable_copies()
             && wanted
                 .iter()
                 .all(|wanted| *wanted != node && listed.holders.contains(wanted))
@@ -137,6 +194,7 @@ impl PartPlacement<'_> {
             .parts()
             .values()
             .filter(|listed| !self.everywhere.contains(&listed.shard))
+            .filter(|listed| self.home_of_small(listed).is_none())
         {
             tables.entry(listed.shard).or_default().push(PlacedPart {
                 id: listed.part.id,
@@ -147,10 +205,11 @@ impl PartPlacement<'_> {
         let mut with_room = self.candidates.clone();
         with_room.retain(|node| !self.state.full_nodes().contains_key(node));
         let groups = interchangeable(self.state.members.zones(), &self.candidates, &with_room);
-        let moves = tables.values_mut().flat_map(|parts| {
-            let mut moves = vec![];
-            for nodes in &groups {
-                moves.extend(balance(parts, nodes).take(MOVES_MAX));
+        let moves = tables.iter_mut().flat_map(|(shard, parts)| {
+            let (home, mut moves) = (self.homes.get(shard), vec![]);
+            for mut nodes in groups.clone() {
+                nodes.retain(|node| !home.is_some_and(|home| home.writers.excludes(*node)));
+                moves.extend(balance(parts, &nodes).take(MOVES_MAX));
             }
             moves
         });
