@@ -8,4 +8,5 @@ mod expiry;
 mod generators;
 mod loads;
 mod progress;
+mod small_loads;
 mod webhooks;

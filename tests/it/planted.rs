@@ -7,6 +7,10 @@ use std::collections::BTreeSet;
 #[test]
 fn planted_bugs_are_caught() {
     let bugs = [
+        (
+            "h178",
+            "ingestion::small_loads::a_small_load_keeps_the_parents_of_its_rows",
+        ),
         ("h130", "access::row_security::hidden_rows_raise_no_errors"),
         (
             "h131",

@@ -160,7 +160,7 @@ pub async fn commit(shared: Shared, life: Arc<Life>, value: i32, txn: Txn) -> St
         history.begin_write(value);
         history.floor()
     };
-    let (told, text) = match on(&life, life.adapter.committer().commit(txn)).await {
+    let (told, text) = match on(&life, life.adapter.committer().commit(None, txn)).await {
         Some(Ok(Outcome::Committed { ts })) => {
             (WriteOutcome::Committed(ts), "committed".to_owned())
         }
@@ -267,7 +267,7 @@ pub async fn bump(shared: Shared, life: Arc<Life>) -> String {
             writes: vec![write(COUNTER, vec![(row(value), -1), (row(value + 1), 1)])],
             ..txn(&life)
         };
-        let (known, text) = match on(&life, life.adapter.committer().commit(update)).await {
+        let (known, text) = match on(&life, life.adapter.committer().commit(None, update)).await {
             Some(Ok(Outcome::Conflict { .. })) => continue,
             Some(Ok(Outcome::Committed { .. })) => (Some(true), "committed".to_owned()),
             Some(Ok(other)) => (None, outcome(&other)),

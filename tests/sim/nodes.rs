@@ -25,6 +25,7 @@ use raft::{
     WrittenBy,
 };
 use repr::NodeId;
+use server::connector::RunnerThreads;
 use session::adapter::read_point::ReadPoints;
 use session::adapter::{Adapter, lease};
 use state::NodeOp;
@@ -141,6 +142,7 @@ pub struct Sim {
     pub net: SimNet,
     /// Log bytes between two snapshots.
     pub snapshot_log_bytes: u64,
+    pub segment_bytes: u64,
     pub storage: StorageConfig,
     pub pauses: Pauses,
     peers: Peers,
@@ -170,6 +172,7 @@ impl Sim {
             nodes: BTreeMap::new(),
             net: SimNet::new(host),
             snapshot_log_bytes: 32 << 20,
+            segment_bytes: 1 << 20,
             raises_level: true,
             storage: StorageConfig::for_memory(1 << 30),
             pauses: Pauses::default(),
@@ -215,6 +218,7 @@ impl Sim {
 
     /// Starts a life of a node; with `founders`, it founds the environment with them as voters.
     pub async fn start(&mut self, id: u64, founders: Option<&[u64]>) -> Result<()> {
+        let segment_bytes = self.segment_bytes;
         let seed = self.rng.next_u64();
         let (shared, snapshot_log_bytes) = (self.shared.clone(), self.snapshot_log_bytes);
         let (net, pauses) = (self.net.clone(), self.pauses.clone());
@@ -247,7 +251,7 @@ impl Sim {
             Arc::new(Traced::new(Arc::new(transport), shared.trace.clone()));
         let fatal = fatal_hook(id, shared.clone(), end.clone(), net);
         let wal = WalConfig {
-            segment_bytes: 1 << 20,
+            segment_bytes,
             free_bytes_min: 0,
             written_by: WrittenBy::Task(SYNC_TAKES),
             ..WalConfig::new("/data/wal")
@@ -274,8 +278,8 @@ impl Sim {
             node: NodeId(id),
             peers: part_peers.clone(),
         }));
-        let (machine, state, storage) = Machine::new(&files);
-        let marks = machine.marks();
+        let (machine, state, storage) = Machine::new(&files, &host);
+        let notes = machine.notes();
         let spawn = |name, task| drop(host.spawn.spawn(name, task));
         spawn(
             "merge",
@@ -291,6 +295,7 @@ impl Sim {
                 Path::new(SNAPSHOTS).join("env"),
             )
         };
+        let config = config.scaled_to(storage_config.tail_bytes);
         let peers = MeshPeers::new(transport.clone(), storage.clone());
         let group =
             RaftGroup::start(config, &host, wal.clone(), machine, peers, fatal.clone()).await?;
@@ -308,7 +313,7 @@ impl Sim {
             group,
             storage,
             files,
-            marks,
+            notes,
             host.clone(),
             transport.clone(),
         );
@@ -383,6 +388,9 @@ impl Sim {
             host.clock.clone(),
         );
         spawn("lease", Box::pin(keep));
+        spawn("report", Box::pin(env.clone().report()));
+        let connectors = server::connector::run(adapter.clone(), RunnerThreads::Shared);
+        spawn("connectors", Box::pin(connectors));
         spawn("replans", Box::pin(server::replan::run(adapter.clone())));
         let introduced = introduce(env.clone(), host.clone(), gateway, raises_level);
         spawn("introduce", Box::pin(introduced));

@@ -4,6 +4,7 @@
 //! only what is promised is printed. Whatever the history of all operations does not explain is
 //! printed where it is found, so a script that shows none has passed for every seed.
 
+mod scale;
 mod slowness;
 mod storage;
 
@@ -53,6 +54,7 @@ struct Script {
     suspended: Duration,
     /// ENV's term at the last `elections`.
     term: Option<u64>,
+    measurements: scale::Measurements,
 }
 
 impl Runner {
@@ -72,6 +74,7 @@ impl Runner {
             mark: (Instant::default(), 0),
             suspended: Duration::ZERO,
             term: None,
+            measurements: scale::Measurements::default(),
         };
         Runner { runtime, script }
     }
@@ -418,7 +421,9 @@ impl Script {
             "lead" => {
                 let id = self.id(args.next_pos())?;
                 let leader = self.sim.life(self.id(Some("leader"))?)?;
-                leader.env.group().transfer_leader(id).await?;
+                if leader.env.node() != NodeId(id) {
+                    leader.env.group().transfer_leader(id).await?;
+                }
                 let sim = &self.sim;
                 sim.until("it leads", || sim.leader() == Some(id)).await?;
             }
@@ -508,7 +513,7 @@ impl Script {
                 });
             }
             "counter" => self.check_counter()?,
-            verb => return self.run_slowness(verb, args).await,
+            verb => return self.run_scale(verb, args).await,
         }
         Ok(String::new())
     }
@@ -536,7 +541,7 @@ impl Script {
         for txn in [client::create_tables(&life), client::create_counter(&life)] {
             let done = self
                 .sim
-                .within(life.adapter.committer().commit(txn))
+                .within(life.adapter.committer().commit(None, txn))
                 .await?;
             let done = client::outcome(&done.map_err(|error| error.to_string())?);
             (done == "committed").then_some(()).ok_or(done)?;

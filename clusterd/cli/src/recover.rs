@@ -73,7 +73,7 @@ fn report_missing_parts(opened: &Opened) -> Result<bool> {
     } = opened;
     let dir = member.data_dir.parts();
     let files = PartFiles::open(host, dir.clone(), StorageConfig::for_memory(0))?;
-    let (mut machine, state, storage) = Machine::new(&files);
+    let (mut machine, state, storage) = Machine::new(&files, host);
     let merge = node::env::merge(state, storage.clone(), host.clone());
     drop(host.spawn.spawn("merge", Box::pin(merge)));
     let snapshots = member.data_dir.snapshots().join("env");

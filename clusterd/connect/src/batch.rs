@@ -19,7 +19,7 @@ use std::mem;
 
 use repr::{Datum, Diff, Row, RowArena, RowPacker, SqlType};
 
-use crate::{Error, TableChanges, TableId, Target};
+use crate::{Error, TableChanges, TableId, Target, gathering};
 
 /// The changes of an open transaction are staged when they have this size. So are the rows that they
 /// add and remove, which can be far larger: a DELETE has only a key.
@@ -194,7 +194,8 @@ struct ResolvedRows {
 
 impl ResolvedRows {
     async fn push(&mut self, changes: TableChanges, target: &dyn Target) -> Result<(), Error> {
-        if self.bytes >= PIECE_BYTES {
+        // A gathered batch is committed whole, even if each of its changes also removes a row.
+        if self.bytes >= 2 * gathering::batch_bytes(target, PIECE_BYTES / 2) {
             self.bytes = 0;
             target.stage_piece(mem::take(&mut self.changes)).await?;
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use host::BoxFuture;
 use repr::{Diff, GlobalId, Row};
 
-use crate::Failure;
+use crate::{Failure, Gathering};
 
 /// A table that a source writes.
 pub type TableId = GlobalId;
@@ -81,6 +81,11 @@ pub trait Target: Send + Sync {
         position: String,
         copied: Vec<TableId>,
     ) -> BoxFuture<'_, Result<(), TargetError>>;
+
+    /// How the next commit should gather its changes, if at all. May be called at any time.
+    fn gathering(&self) -> Option<Gathering> {
+        None
+    }
 
     /// Notes that the copied tables have caught up. Only for a source that copies in several commits.
     fn caught_up(&self) -> BoxFuture<'_, Result<(), TargetError>> {

@@ -100,6 +100,7 @@ pub async fn begin_to_listen(
     for channel in &new {
         notification_hub.listen(attempt.key().number, database, channel);
     }
+    notification_hub.keep_while_listening(attempt.adapter.env().group().keep_in_use());
     Ok(new)
 }
 

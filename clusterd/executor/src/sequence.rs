@@ -540,7 +540,11 @@ async fn commit_position(
     };
     // The log decides the outcome, so the statement cannot be cancelled now.
     let committing = attempt.cancel.commit();
-    let outcome = attempt.adapter.committer().commit(txn).await;
+    let outcome = attempt
+        .adapter
+        .committer()
+        .commit(attempt.writing_cluster(), txn)
+        .await;
     drop(committing);
     match outcome.map_err(Failure::Final)? {
         Outcome::Committed { ts } => {

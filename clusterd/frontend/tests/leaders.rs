@@ -126,8 +126,8 @@ async fn open_env(
         storage::StorageConfig::for_memory(1 << 30),
     )
     .expect("a directory");
-    let (machine, _, storage) = Machine::new(&files);
-    let marks = machine.marks();
+    let (machine, _, storage) = Machine::new(&files, &host);
+    let notes = machine.notes();
     let peers = MeshPeers::new(Arc::clone(transport), storage.clone());
     let group = RaftGroup::start(config, host, Arc::clone(&wal), machine, peers, fatal_hook());
     let group = group.await.expect("a group");
@@ -136,7 +136,7 @@ async fn open_env(
         group,
         storage,
         files,
-        marks,
+        notes,
         host.clone(),
         Arc::clone(transport),
     );

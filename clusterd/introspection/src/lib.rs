@@ -154,6 +154,7 @@ fn node_rows(
         "mz_events" => events::events(attempt, &mut table)?,
         "mz_metrics_history" => metrics::history(attempt.reports(), &mut table),
         "mz_node_round_trips" => metrics::round_trips(attempt.reports(), &mut table),
+        "mz_cluster_write_statistics" => metrics::writes(attempt.reports(), catalog, &mut table),
         "mz_slow_links" => metrics::slow_links(attempt, &mut table),
         "mz_object_lag" => metrics::object_lag(attempt, state, &mut table),
         "mz_wallclock_global_lag" => metrics::lag_intervals(attempt, state, &mut table),

@@ -1,8 +1,9 @@
-//! System relations with measurements: the history of metrics, round trips, and lag.
+//! System relations with measurements: the history of metrics, writes, round trips, and lag.
 
 use super::node::{maybe, number, seconds, timestamp};
 use super::operators::maintained;
 use super::sources::connector_lags;
+use protocol::monitoring::WriteReport;
 use repr::{Datum, GlobalId};
 use session::Attempt;
 use session::monitoring::reports::Reports;
@@ -28,6 +29,41 @@ pub(super) fn history(reports: &Reports, table: &mut Table) {
             ("resident_bytes", maybe(of.resident_bytes)),
             ("memory_limit_bytes", maybe(of.memory_limit_bytes)),
             ("disk_free_bytes", maybe(of.disk_free_bytes)),
+        ]);
+    }
+}
+
+/// `mz_cluster_write_statistics`: the sums over all nodes, for each CLUSTER and for the system.
+pub(super) fn writes(reports: &Reports, catalog: &catalog::Catalog, table: &mut Table) {
+    let all = || reports.writes.iter().map(|(_, report)| report);
+    let logged: f64 = all().map(|report| report.logged_bytes_per_second).sum();
+    // A rate decays without ever reaching zero.
+    let ratio = |part: f64, whole: f64| float((whole >= 0.01).then(|| part / whole));
+    for cluster in catalog.clusters.values().map(Some).chain([None]) {
+        let own = || all().filter(|report| report.cluster == cluster.map(|of| of.id));
+        let sum = |rate: fn(&WriteReport) -> f64| own().map(rate).fold(0.0, |a, b| a + b);
+        let rounded = |value: f64| Datum::from((value * 1e4).round() / 1e4);
+        let bytes = sum(|report| report.logged_bytes_per_second);
+        let requests = sum(|report| report.requests_per_second);
+        let waited_ms = 1e3 * sum(|report| report.wait_seconds_per_second);
+        table.add(&[
+            ("cluster_id", maybe(cluster.map(|of| of.id.0))),
+            (
+                "cluster",
+                cluster.map_or(Datum::Null, |of| Datum::String(&of.name)),
+            ),
+            ("bytes_per_second", rounded(bytes)),
+            ("log_share", ratio(bytes, logged)),
+            (
+                "apply_busy",
+                rounded(sum(|report| report.apply_seconds_per_second)),
+            ),
+            ("requests_per_second", rounded(requests)),
+            ("wait_ms", ratio(waited_ms, requests)),
+            (
+                "waiting",
+                number(own().map(|report| report.waiting).sum::<u64>()),
+            ),
         ]);
     }
 }

@@ -55,6 +55,7 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
         samples,
         events,
         expiry,
+        writes,
         round_trips,
         storage,
         view_storage,
@@ -79,6 +80,10 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
         when(
             reads(&["mz_expiry_statuses"]),
             collect(adapter, MonitorCall::Expiry)
+        ),
+        when(
+            reads(&["mz_cluster_write_statistics"]),
+            collect(adapter, MonitorCall::Writes)
         ),
         when(
             reads(&["mz_node_round_trips", "mz_slow_links"]),
@@ -141,6 +146,7 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
         samples,
         events,
         expiry,
+        writes,
         round_trips,
         storage,
         view_storage,

@@ -8,12 +8,14 @@
 //! `time` is the environment's time on this node. [`clocks`] compares the nodes' wall clocks, and
 //! [`steering`] derives the time from them.
 
+mod backpressure;
 pub mod chunks;
 pub(crate) mod claims;
 pub mod clocks;
 pub mod commit;
 mod growth;
 mod health;
+pub mod homes;
 mod leader;
 pub mod locks;
 pub mod new_keys;
@@ -21,17 +23,20 @@ pub mod outage;
 pub mod pacing;
 pub mod reports;
 mod serve;
+pub mod small_loads;
+mod stale_commits;
 pub mod steering;
 mod time;
 pub mod transfer;
 
 pub use leader::Applied;
+pub use raft::InUse;
 
 use crate::env::commit::Committer;
 use catalog::Catalog;
 use clocks::Clocks;
-use host::Host;
 use host::metrics::{BusyMeter, Gauge, gauge_f64};
+use host::{Clock, Host};
 use mesh::Transport;
 use parking_lot::Mutex;
 use raft::{Committed, RaftGroup, SnapshotWriter, StateMachine};
@@ -59,15 +64,30 @@ const MARK_EVERY_US: u64 = 250_000;
 /// Number of hashes kept. Nodes that lag behind each other by more are not compared.
 const MARKS_MAX: usize = 256;
 
-/// Indexes with the state's hash there, newest last.
-type StateHashHistory = Arc<Mutex<VecDeque<(u64, u64)>>>;
+/// The name under which the busy time of apply is metered.
+const APPLY_TASK: &str = "env-state-apply";
+
+/// The facts that apply records beside the state, for [`Env`].
+#[derive(Default)]
+pub struct ApplyNotes {
+    /// Indexes with the state's hash there, newest last.
+    marks: Mutex<VecDeque<(u64, u64)>>,
+    stale: stale_commits::StaleCommits,
+}
+
+/// The result of applying one entry.
+pub struct EntryResult {
+    outcomes: Vec<Outcome>,
+    apply_time: Duration,
+}
 
 /// The state machine of ENV's group.
 pub struct Machine {
     state: Arc<Mutex<State>>,
     storage: Storage,
     files: Arc<PartFiles>,
-    marks: StateHashHistory,
+    notes: Arc<ApplyNotes>,
+    clock: Arc<dyn Clock>,
     /// Bytes read of the snapshot that is being restored.
     restored: Arc<AtomicU64>,
     meter: BusyMeter,
@@ -75,7 +95,7 @@ pub struct Machine {
 
 impl Machine {
     /// An empty state machine, its state, and the tables that follow it.
-    pub fn new(files: &Arc<PartFiles>) -> (Machine, Arc<Mutex<State>>, Storage) {
+    pub fn new(files: &Arc<PartFiles>, host: &Host) -> (Machine, Arc<Mutex<State>>, Storage) {
         let mut state = State::new();
         state.attach(files.store());
         let storage = Storage::new(Arc::new(state.clone()));
@@ -84,18 +104,18 @@ impl Machine {
             state: Arc::clone(&state),
             storage: storage.clone(),
             files: Arc::clone(files),
-            marks: StateHashHistory::default(),
+            notes: Arc::default(),
+            clock: Arc::clone(&host.clock),
             restored: Arc::default(),
-            meter: BusyMeter::named("env-state-apply"),
+            meter: BusyMeter::named(APPLY_TASK),
         };
         (machine, state, storage)
     }
 }
 
 impl Machine {
-    /// The recorded hashes of the state.
-    pub fn marks(&self) -> StateHashHistory {
-        Arc::clone(&self.marks)
+    pub fn notes(&self) -> Arc<ApplyNotes> {
+        Arc::clone(&self.notes)
     }
 
     /// The number of bytes read so far of a snapshot that is being restored.
@@ -104,7 +124,7 @@ impl Machine {
     }
 
     fn mark(&self, index: u64, hash: u64) {
-        let mut marks = self.marks.lock();
+        let mut marks = self.notes.marks.lock();
         if marks.len() == MARKS_MAX {
             marks.pop_front();
         }
@@ -119,13 +139,14 @@ fn is_marked(index: u64, before: Timestamp, after: Timestamp) -> bool {
 }
 
 impl StateMachine for Machine {
-    type Response = Vec<Outcome>;
+    type Response = EntryResult;
 
-    fn apply(&mut self, run: &[Committed]) -> Vec<Vec<Outcome>> {
+    fn apply(&mut self, run: &[Committed]) -> Vec<EntryResult> {
         let _busy = self.meter.start();
         let mut state = self.state.lock();
         let mut changes = Vec::with_capacity(run.len());
         let mut responses = Vec::with_capacity(run.len());
+        let mut began = self.clock.now();
         for entry in run {
             // Entries that are not commands leave gaps in the indexes.
             let outcomes = match Command::decode(&entry.payload) {
@@ -137,6 +158,7 @@ impl StateMachine for Machine {
                     if is_marked(entry.pos.index, before, state.last_ts()) {
                         self.mark(entry.pos.index, state.hash());
                     }
+                    (self.notes.stale).note(&command, &applied.outcomes, state.last_ts());
                     applied.outcomes
                 }
                 // Skipping the entry would make this node's state diverge from the others.
@@ -145,7 +167,11 @@ impl StateMachine for Machine {
                     entry.pos.index
                 ),
             };
-            responses.push(outcomes);
+            let now = self.clock.now();
+            responses.push(EntryResult {
+                outcomes,
+                apply_time: now.since(std::mem::replace(&mut began, now)),
+            });
         }
         // Must be done under the lock: otherwise this older view could undo a merge that is
         // installed in between.
@@ -248,13 +274,11 @@ pub struct Env {
     memory_low: AtomicBool,
     /// The clocks of all nodes, and the environment's time.
     clocks: Clocks,
-    marks: StateHashHistory,
+    notes: Arc<ApplyNotes>,
     /// The applied index at the last call of `newest_mark`.
     told: AtomicU64,
     /// Commits the transactions of other gateways while this node leads.
     committer: OnceLock<Committer>,
-    /// Whether a transaction was `Stale` since the last call of `take_stale_commit`.
-    had_stale_commit: AtomicBool,
     locks: locks::NodeLocks,
     chunk_order: chunks::ChunkOrder,
     apply_progress: health::ApplyProgress,
@@ -269,7 +293,7 @@ impl Env {
         group: RaftGroup<Machine>,
         storage: Storage,
         files: Arc<PartFiles>,
-        marks: StateHashHistory,
+        notes: Arc<ApplyNotes>,
         host: Host,
         transport: Arc<dyn Transport>,
     ) -> Arc<Env> {
@@ -283,10 +307,9 @@ impl Env {
             abandoned: AtomicBool::new(false),
             memory_low: AtomicBool::new(false),
             clocks,
-            marks,
+            notes,
             told: AtomicU64::new(0),
             committer: OnceLock::new(),
-            had_stale_commit: AtomicBool::new(false),
             locks: locks::NodeLocks::new(),
             chunk_order: chunks::ChunkOrder::default(),
             apply_progress: health::ApplyProgress::default(),
@@ -295,6 +318,7 @@ impl Env {
             neighbours: reports::NeighbourTable::default(),
             claims: claims::Claims::default(),
         });
+        small_loads::register_metrics();
         // Must be done before any candidate can ask for this node's vote.
         env.follow_level();
         env
@@ -322,7 +346,7 @@ impl Env {
         if rests && level.has(Feature::FrequentStateHashes) {
             return Some((view.applied(), view.hash()));
         }
-        let marks = self.marks.lock();
+        let marks = self.notes.marks.lock();
         let mut marks = marks.iter().rev();
         // Nodes of the first release record only these.
         let known = |mark: &&(u64, u64)| {
@@ -337,7 +361,7 @@ impl Env {
         if index == view.applied() {
             return Some(view.hash());
         }
-        let marks = self.marks.lock();
+        let marks = self.notes.marks.lock();
         let at = marks.binary_search_by_key(&index, |(at, _)| *at).ok()?;
         Some(marks[at].1)
     }
@@ -403,10 +427,9 @@ impl Env {
         &self.files
     }
 
-    /// Whether a transaction has had to renew its proofs since the last call. The leader also knows
-    /// that of other gateways.
+    /// Whether a transaction of any node has had to renew its proofs since the last call.
     pub(crate) fn take_stale_commit(&self) -> bool {
-        self.had_stale_commit.swap(false, Ordering::Relaxed)
+        self.notes.stale.take_any()
     }
 
     pub fn leader(&self) -> Option<NodeId> {
@@ -464,6 +487,7 @@ impl Env {
     pub async fn wait_for_time(&self, ts: Timestamp) -> Result<()> {
         let mut applied = self.storage.watch_applied();
         while self.storage.view().last_ts() < ts {
+            self.group.note_use();
             if applied.changed().await.is_err() {
                 return Err(SqlError::shutdown());
             }
@@ -471,7 +495,7 @@ impl Env {
         Ok(())
     }
 
-    /// Updates the gauges of the state regularly.
+    /// Updates the gauges of the state and the statistics of writes regularly.
     pub async fn report(self: Arc<Self>) {
         let stored = gauge_f64("clusterd_stored_bytes", "Bytes of rows in all tables.");
         let applied = gauge_f64(
@@ -503,8 +527,19 @@ impl Env {
             "State changes queued for the slowest listener (replicas, controllers, placement).",
         );
         let set = |gauge: &Gauge, value: f64| gauge.set(value);
+        let mut in_use = None;
         loop {
+            if let Some(committer) = self.committer.get() {
+                committer.sample();
+            }
             let view = self.storage.view();
+            // A read of one process of a replica waits for the inputs of all others.
+            let mut processes = view.members().process_nodes().values().flatten();
+            let shares_replica = processes.any(|node| *node == self.node());
+            drop(std::mem::replace(
+                &mut in_use,
+                shares_replica.then(|| self.group.keep_in_use()),
+            ));
             set(&stored, view.stored_bytes() as f64);
             set(&applied, view.applied() as f64);
             let progress = self.group.progress();
@@ -518,6 +553,7 @@ impl Env {
             set(&lag, errors.time_lag_us as f64 / 1e6);
             set(&clock_error, errors.own_ahead_us as f64 / 1e6);
             set(&disagree, f64::from(u8::from(errors.disagree)));
+            drop(view);
             self.host.clock.sleep(Duration::from_secs(1)).await;
         }
     }

@@ -57,6 +57,7 @@ pub fn start(env: &Arc<Env>, host: &Host, gateway: Gateway) {
         "flush",
         Box::pin(flush::run(
             Arc::clone(env),
+            gateway,
             pacer("flush", flush::interval(env)),
         )),
     );

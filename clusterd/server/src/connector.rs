@@ -14,6 +14,7 @@ mod migration;
 mod order;
 mod pending;
 mod report;
+mod streaming;
 mod table_rows;
 mod target;
 
@@ -131,10 +132,19 @@ impl Drop for Runner {
     }
 }
 
+/// Where the runners of a node run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum RunnerThreads {
+    Own,
+    /// Beside all other tasks: a simulation has only one thread.
+    Shared,
+}
+
 /// The runners of a node.
 struct Runners {
     adapter: Arc<Adapter>,
     running: BTreeMap<GlobalId, Runner>,
+    runs_on: RunnerThreads,
     /// Made for the first runner.
     threads: Option<Runtime>,
     next_session: u64,
@@ -152,10 +162,11 @@ impl Drop for Runners {
 }
 
 /// Runs the connectors that this node is ordered to run, until it stops.
-pub async fn run(adapter: Arc<Adapter>) {
+pub async fn run(adapter: Arc<Adapter>, runs_on: RunnerThreads) {
     let mut runners = Runners {
         adapter: Arc::clone(&adapter),
         running: BTreeMap::new(),
+        runs_on,
         threads: None,
         next_session: RUNNER_SESSIONS_FROM,
         ended: Arc::default(),
@@ -232,8 +243,9 @@ impl Runners {
             status,
             slot.clone(),
         );
+        let in_use = adapter.env().group().keep_in_use();
         let work = async move {
-            let _guards = (end, registered);
+            let _guards = (end, registered, in_use);
             work.await;
         };
         let runner = Runner {
@@ -246,7 +258,10 @@ impl Runners {
         Ok(())
     }
 
-    fn spawner(&mut self) -> std::io::Result<TokioSpawn> {
+    fn spawner(&mut self) -> std::io::Result<Arc<dyn Spawn>> {
+        if self.runs_on == RunnerThreads::Shared {
+            return Ok(Arc::clone(&self.adapter.host().spawn));
+        }
         let threads = match &mut self.threads {
             Some(threads) => threads,
             None => {
@@ -261,7 +276,7 @@ impl Runners {
                 self.threads.insert(threads)
             }
         };
-        Ok(TokioSpawn::on(threads.handle().clone()))
+        Ok(Arc::new(TokioSpawn::on(threads.handle().clone())))
     }
 }
 

@@ -92,8 +92,9 @@ pub(super) async fn open(
     }
     let files = PartFiles::open(host, data_dir.parts(), storage_config(config, open_parts)?)
         .context("cannot open the directory of parts")?;
-    let (machine, state, storage) = Machine::new(&files);
-    let marks = machine.marks();
+    let (machine, state, storage) = Machine::new(&files, host);
+    let notes = machine.notes();
+    let group = group.scaled_to(files.config().tail_bytes);
     let (restored, all) = (
         machine.restored(),
         snapshot_bytes(host, &group.snapshot_dir),
@@ -123,7 +124,7 @@ pub(super) async fn open(
         group,
         storage,
         files,
-        marks,
+        notes,
         host.clone(),
         Arc::clone(transport),
     );

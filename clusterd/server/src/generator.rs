@@ -124,7 +124,7 @@ pub async fn run(adapter: Arc<Adapter>) {
                 continue;
             };
             let txn = count.tick(token, (id, version), source);
-            let outcome = adapter.committer().commit(txn).await;
+            let outcome = adapter.committer().commit(Some(source.cluster), txn).await;
             match &outcome {
                 Ok(Outcome::Committed { .. }) => {}
                 Ok(outcome) => {

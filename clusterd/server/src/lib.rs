@@ -304,7 +304,10 @@ impl Server {
         );
         spawn(
             "connectors",
-            Box::pin(crate::connector::run(Arc::clone(&adapter))),
+            Box::pin(connector::run(
+                Arc::clone(&adapter),
+                connector::RunnerThreads::Own,
+            )),
         );
         spawn("expiry", Box::pin(crate::expiry::run(Arc::clone(&adapter))));
         let refused = session::login::refused::run_reporter(Arc::clone(&adapter));

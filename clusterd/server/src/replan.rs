@@ -364,7 +364,7 @@ impl Leader {
             writes: vec![],
             staged: 0,
         };
-        match self.adapter.committer().commit(txn).await {
+        match self.adapter.committer().commit(None, txn).await {
             Ok(Outcome::Committed { .. }) => return true,
             Ok(outcome) => tracing::debug!(?outcome, "replanning: a step was refused"),
             Err(error) => tracing::warn!(%error, "replanning: committing a step failed"),

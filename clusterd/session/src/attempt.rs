@@ -52,6 +52,7 @@ pub struct Attempt<'s> {
 
 impl Session {
     pub fn attempt(&mut self) -> Attempt<'_> {
+        self.adapter.env().group().note_use();
         Attempt {
             adapter: &self.adapter,
             cancel: &self.cancel,
@@ -74,6 +75,18 @@ impl Drop for Attempt<'_> {
 }
 
 impl Attempt<'_> {
+    /// The CLUSTER in whose share of the log the session writes. `None` if it does not exist.
+    pub fn writing_cluster(&self) -> Option<repr::ClusterId> {
+        let (state, name) = (
+            self.adapter.env().storage().view(),
+            self.context.settings.known("cluster"),
+        );
+        state
+            .catalog()
+            .cluster_by_name(name)
+            .map(|cluster| cluster.id)
+    }
+
     /// From here on, the attempt's reads, claims and notifications are taken back unless it is
     /// kept.
     pub fn begin(&mut self) {

@@ -16,15 +16,18 @@ use catalog::{Catalog, Item, Origin};
 use executor::prepare::block_in_place_if;
 use futures::StreamExt;
 use host::metrics::{IntCounterVec, counter_vec};
+use node::env::Env;
 use node::env::WEBHOOK_SESSIONS_FROM;
 use node::outcome::unknown_outcome;
 use parking_lot::Mutex;
 use plan::ScalarExpr;
 use planner::statement::plan_webhook_check;
+use repr::ShardId;
 use repr::{GlobalId, Row, SqlError, SqlState};
 use rows::Delivery;
 use session::adapter::Adapter;
 use session::socket::{ClientSocket, Presence};
+use session::transaction::ROW_BYTES;
 use state::command::{Token, Write};
 use state::{Outcome, Txn};
 use std::collections::BTreeMap;
@@ -270,6 +273,30 @@ async fn read_body(headers: &HeaderMap, body: Body) -> Result<Vec<u8>, Refusal> 
     Ok(bytes)
 }
 
+/// Turns a large batch into a load, if that is possible. Returns the writes and checks that commit it.
+async fn bypass_log(
+    env: &Env,
+    shard: ShardId,
+    writes: Vec<Write>,
+) -> (Vec<Write>, Vec<state::command::Check>) {
+    let updates = writes.iter().flat_map(|write| &write.updates);
+    let bytes: usize = updates.map(|(row, _)| row.byte_len() + ROW_BYTES).sum();
+    if env
+        .batch_load_bytes(shard, 0)
+        .is_none_or(|least| bytes < least)
+    {
+        return (writes, vec![]);
+    }
+    let writes = Arc::new(writes);
+    match env.write_small_load(shard, Arc::clone(&writes)).await {
+        Ok(load) => (vec![], vec![load]),
+        Err(error) => {
+            tracing::debug!(%error, "a batch of a webhook goes through the log");
+            (Arc::unwrap_or_clone(writes), vec![])
+        }
+    }
+}
+
 impl Webhooks {
     pub fn new(requests_max: usize) -> Webhooks {
         Webhooks {
@@ -309,6 +336,13 @@ impl Webhooks {
         let (count, Some(shard)) = (rows.len(), source.shard().filter(|_| !rows.is_empty())) else {
             return Ok(0);
         };
+        let writes = vec![Write {
+            shard,
+            updates: rows.into_iter().map(|row| (row, 1)).collect(),
+            truncate: false,
+        }];
+        let (writes, checks) = bypass_log(adapter.env(), shard, writes).await;
+        adapter.env().wait_for_flush(&writes).await?;
         let (number, last) = self.sessions.lock().take();
         let txn = Txn {
             token: Token {
@@ -322,15 +356,11 @@ impl Webhooks {
             // The columns of a source never change, and a dropped one has no shard.
             schema: vec![],
             catalog_ops: vec![],
-            checks: vec![],
-            writes: vec![Write {
-                shard,
-                updates: rows.into_iter().map(|row| (row, 1)).collect(),
-                truncate: false,
-            }],
+            checks,
+            writes,
             staged: 0,
         };
-        let outcome = adapter.committer().commit(txn).await;
+        let outcome = adapter.committer().commit(source.cluster(), txn).await;
         self.sessions.lock().free.push((number, last + 1));
         match outcome? {
             Outcome::Committed { .. } => Ok(count),

@@ -1,6 +1,7 @@
 //! Requests to ENV's leader.
 
-use repr::NodeId;
+use bytes::Bytes;
+use repr::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 use state::Outcome;
 use std::collections::BTreeSet;
@@ -28,6 +29,20 @@ pub enum ProposeAnswer {
     Unknown { reason: String },
     /// Not proposed: the leader is stopping.
     Stopping,
+}
+
+/// The body of [`Kind::PROPOSE_FOR_CLUSTER`](crate::Kind::PROPOSE_FOR_CLUSTER).
+pub fn with_cluster(command: Bytes, cluster: ClusterId) -> Bytes {
+    Bytes::from([&command[..], &cluster.0.to_le_bytes()].concat())
+}
+
+/// Undoes [`with_cluster`]; `None` if the body is too short.
+pub fn split_cluster(body: &Bytes) -> Option<(Bytes, ClusterId)> {
+    let (command, cluster) = body.split_last_chunk()?;
+    Some((
+        body.slice_ref(command),
+        ClusterId(u64::from_le_bytes(*cluster)),
+    ))
 }
 
 /// Body of [`Kind::READ_POINT`](crate::Kind::READ_POINT).
@@ -143,6 +158,11 @@ mod tests {
         let bytes = call.encode();
         assert_eq!(ReadPointCall::decode(&bytes).unwrap(), call);
         assert_eq!(hex(&bytes), "0107");
+        let (command, cluster) = (Bytes::from_static(b"\x07"), ClusterId(258));
+        let body = with_cluster(command.clone(), cluster);
+        assert_eq!(hex(&body), "070201000000000000");
+        assert_eq!(split_cluster(&body), Some((command, cluster)));
+        assert_eq!(split_cluster(&body.slice(2..)), None);
         let call = TurnCall { of: 5 };
         assert_eq!(TurnCall::decode(&call.encode()).unwrap(), call);
         assert_eq!(hex(&call.encode()), "0105");

@@ -47,6 +47,9 @@ pub use compute::{
     SubscribeBatch,
 };
 pub use detour::Detour;
-pub use env::{ClaimAnswer, LeadClaim, ProposeAnswer, ReadPointAnswer, ReadPointCall, TurnCall};
+pub use env::{
+    ClaimAnswer, LeadClaim, ProposeAnswer, ReadPointAnswer, ReadPointCall, TurnCall, split_cluster,
+    with_cluster,
+};
 pub use mesh::{Kind, Lane};
 pub use node::{Cancel, LeaderFitness, NodeInfo, SecretsKeys, SecretsKeysCall};

@@ -202,6 +202,9 @@ impl Kind {
     /// As [`Kind::DRAW_NUMBERS`], but the answer is a
     /// [`ClaimedDraw`](crate::sequences::ClaimedDraw). Sent from feature level 4 on.
     pub const CLAIMED_DRAW: Kind = Kind(49);
+    /// As [`Kind::PROPOSE`], but the command is followed by the id of the CLUSTER that writes, see
+    /// [`with_cluster`](crate::with_cluster). Sent from feature level 4 on.
+    pub const PROPOSE_FOR_CLUSTER: Kind = Kind(50);
 }
 
 impl fmt::Display for Kind {

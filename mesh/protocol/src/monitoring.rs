@@ -34,6 +34,25 @@ pub enum MonitorCall {
     ViewStorage,
     /// The answer is a list of [`ExpiryReport`], which is empty unless the node leads ENV. Older nodes refuse it.
     Expiry,
+    /// The answer is a list of [`WriteReport`]. Older nodes refuse it.
+    Writes,
+}
+
+/// The writes of one CLUSTER on one node. Rates are averages over the last few seconds.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct WriteReport {
+    /// `None`: the writes of the system, and of nodes that name no CLUSTER.
+    pub cluster: Option<ClusterId>,
+    /// The transactions and chunks that wait in the queue now.
+    pub waiting: u64,
+    /// The transactions and chunks per second that have left the queue.
+    pub requests_per_second: f64,
+    /// The sum of their times in the queue, per second.
+    pub wait_seconds_per_second: f64,
+    /// The bytes per second that this node has added to the log as ENV's leader.
+    pub logged_bytes_per_second: f64,
+    /// The share of the time in which it has applied them.
+    pub apply_seconds_per_second: f64,
 }
 
 /// The expiry of one table's rows, since this node has become ENV's leader.

@@ -549,6 +549,8 @@ pub(super) const MZ_INTERNAL: &str = "
     replica_id int8, size text
 12420 r mz_expiry_statuses since 3
     id text, name text, ttl text, ttl_column text, rows_deleted int8, checked_at timestamptz?, error text?
+12432 r mz_cluster_write_statistics since 4
+    cluster_id int8?, cluster text?, bytes_per_second float8, log_share float8?, apply_busy float8, requests_per_second float8, wait_ms float8?, waiting int8
 12421 r mz_cluster_schedules since 3
     cluster_id int8, type text, refresh_hydration_time_estimate interval?
 12422 r mz_show_default_privileges since 3

@@ -15,7 +15,7 @@ use prometheus::core::Collector;
 use prometheus::proto::MetricFamily;
 use prometheus::{Counter, HistogramOpts, Opts, Registry, TextEncoder};
 pub use prometheus::{
-    Gauge, GaugeVec, Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
+    CounterVec, Gauge, GaugeVec, Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
 };
 
 /// Buckets for durations in seconds, from 10 microseconds to 10 seconds.
@@ -103,6 +103,11 @@ pub(crate) fn counter_f64(name: &str, help: &str) -> Counter {
 /// Counters distinguished by `labels`.
 pub fn counter_vec(name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
     known(name, || IntCounterVec::new(Opts::new(name, help), labels))
+}
+
+/// Counters of fractions distinguished by `labels`.
+pub fn counter_f64_vec(name: &str, help: &str, labels: &[&str]) -> CounterVec {
+    known(name, || CounterVec::new(Opts::new(name, help), labels))
 }
 
 /// A gauge of whole numbers.

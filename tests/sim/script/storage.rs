@@ -107,6 +107,29 @@ impl Script {
                     lacking.map(|listed| node::env::transfer::sources(env, listed.part.id)[0].0);
                 return Ok(format!("{:?}", BTreeSet::from_iter(first)));
             }
+            // homes TABLE: the nodes that hold any of its parts.
+            "homes" => {
+                let name = args.next_pos().ok_or("a table is missing")?;
+                let state = self
+                    .sim
+                    .life(self.id(Some("leader"))?)?
+                    .env
+                    .storage()
+                    .view();
+                let mut items = state.catalog().items.values();
+                let shard = items
+                    .find(|item| item.name == name)
+                    .and_then(|item| item.shard());
+                let parts = state
+                    .parts()
+                    .values()
+                    .filter(|listed| Some(listed.shard) == shard);
+                let holders = parts.flat_map(|listed| state.live_holders(listed));
+                return Ok(format!(
+                    "{:?}",
+                    BTreeSet::from_iter(holders.map(|node| node.0))
+                ));
+            }
             // share PERCENT: whether no node holds more of the bytes of all parts.
             "share" => {
                 let most: f64 = number(args.next_pos())?;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use connect::{
     Claim, Connector, Failure, FailureKind, FollowOutcome, Run, State, TableChanges, TableId,
+    gathering,
 };
 use host::BoxFuture;
 use repr::{Diff, Row};
@@ -214,6 +215,13 @@ impl Work<'_> {
             }
             self.count(size);
             has_committed = true;
+            // A batch that has left due ticks behind was full, and so would the next one be.
+            if position.ticks == due
+                && let until @ Some(_) =
+                    gathering::waits_until(self.run.target, status, &**clock, 1)
+            {
+                gathering::ended(until, status, &**clock).await;
+            }
         }
     }
 
@@ -231,7 +239,9 @@ impl Work<'_> {
         due: u64,
         schedule: Schedule,
     ) -> (Vec<TableChanges>, Size) {
-        let count_max = self.generator.independent_ticks().min(BATCH_TICKS_MAX);
+        let bytes_max = gathering::batch_bytes(self.run.target, BATCH_BYTES as usize) as u64;
+        let count_max = BATCH_TICKS_MAX * (bytes_max / BATCH_BYTES);
+        let count_max = self.generator.independent_ticks().min(count_max);
         let end = due.min(ticks.saturating_add(count_max));
         let unchanged = |&(table, _): &(TableId, _)| TableChanges {
             table,
@@ -240,7 +250,7 @@ impl Work<'_> {
         };
         let mut changes: Vec<_> = self.tables.iter().map(unchanged).collect();
         let mut size = Size::default();
-        while *ticks < end && size.bytes < BATCH_BYTES {
+        while *ticks < end && size.bytes < bytes_max {
             for ((_, name), TableChanges { rows, .. }) in self.tables.iter().zip(&mut changes) {
                 let before = rows.len();
                 self.generator.changes(name, *ticks, schedule, rows);

@@ -185,6 +185,7 @@ impl Source {
                     () = gather.step() => progress.note_reading(&gather),
                 }
             }
+            gather.gather(run).await;
             let is_due = run.clock.now() >= survey_at;
             let (batch, stop) = gather.take();
             // The messages were read before this question, so they are those of the right topic.

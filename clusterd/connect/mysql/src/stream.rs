@@ -5,6 +5,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use connect::batch::{Batch, Change, Written};
+use connect::gathering;
 use connect::recency::beside;
 use connect::{Run, State, TableId};
 use futures::FutureExt;
@@ -72,10 +73,11 @@ pub(crate) async fn stream(
     let mut tick = clock.sleep(TICK);
     let mut failed: Option<Error> = None;
     loop {
-        if stream.committing.is_none() {
+        let gathers_until = stream.gathers_until().filter(|_| failed.is_none());
+        if stream.committing.is_none() && gathers_until.is_none() {
             stream.commit_next(position);
         }
-        if stream.committing.is_none() {
+        if stream.committing.is_none() && gathers_until.is_none() {
             match failed.take() {
                 None => {}
                 Some(Error::StagedRollback) => stream.rewind().await?,
@@ -106,6 +108,7 @@ pub(crate) async fn stream(
                 tick = clock.sleep(TICK);
                 stream.tick(is_reading)
             }
+            () = gathering::ended(gathers_until, run.status, &**clock) => Ok(()),
             error = &mut watching, if failed.is_none() => Err(error),
             event = stream.log.next(), if is_reading => event.and_then(|event| stream.receive(&event)),
         };
@@ -143,7 +146,20 @@ impl Stream<'_> {
 
     /// Whether enough is waiting for the commit that runs, or all that is wanted.
     fn is_full(&self) -> bool {
-        self.received.ready_bytes() >= BATCH_BYTES || self.received.has_piece() || self.is_at_end()
+        self.received.ready_bytes() >= gathering::batch_bytes(self.run.target, BATCH_BYTES)
+            || self.received.has_piece()
+            || self.is_at_end()
+    }
+
+    /// The time until which the next commit waits for more transactions, if it does.
+    fn gathers_until(&self) -> Option<Instant> {
+        let Run {
+            target,
+            status,
+            clock,
+        } = self.run;
+        let until = gathering::waits_until(target, status, &**clock, self.received.ready_bytes())?;
+        (self.committing.is_none() && !self.is_full()).then_some(until)
     }
 
     /// Begins to commit what there is after the committed position.

@@ -16,7 +16,7 @@ use super::watch::UpstreamWatcher;
 use super::wire::Connection;
 use crate::batch::Written;
 use crate::error::quote_name;
-use crate::{Error, Lsn, Position, State, Target};
+use crate::{Error, Lsn, Position, State, Target, gathering};
 
 /// Interval of status updates. The server closes connections that are silent for
 /// `wal_sender_timeout`, a minute by default.
@@ -84,10 +84,11 @@ pub(super) async fn stream(
     let mut tick = clock.sleep(FEEDBACK_INTERVAL);
     let mut failed: Option<Error> = None;
     loop {
-        if stream.committing.is_none() {
+        let gathers_until = stream.gathers_until().filter(|_| failed.is_none());
+        if stream.committing.is_none() && gathers_until.is_none() {
             stream.commit_next();
         }
-        if stream.committing.is_none() {
+        if stream.committing.is_none() && gathers_until.is_none() {
             if let Some(error) = failed {
                 return Err(error);
             }
@@ -110,6 +111,7 @@ pub(super) async fn stream(
                 tick = clock.sleep(FEEDBACK_INTERVAL);
                 stream.tick(is_reading).await
             }
+            () = gathering::ended(gathers_until, surroundings.status, &**clock) => Ok(()),
             error = &mut watch, if failed.is_none() => Err(error),
             data = stream.connection.data(), if is_reading => match data {
                 Ok(data) => stream.receive(&data).await,
@@ -153,9 +155,26 @@ async fn finished(committing: &mut Option<Committing<'_>>) -> Result<Committed, 
 impl Stream<'_> {
     /// Whether to stop reading: a full batch or piece is waiting, or the end position is reached.
     fn is_full(&self) -> bool {
-        self.received.ready_bytes() >= self.surroundings.source.limits.batch_bytes
+        let RunContext { source, target, .. } = self.surroundings;
+        self.received.ready_bytes() >= gathering::batch_bytes(target, source.limits.batch_bytes)
             || self.received.has_piece(self.surroundings.source)
             || self.received.is_at_end()
+    }
+
+    /// The time until which the next commit waits for more transactions, if it does. The server's
+    /// commits would wait with it if this is their synchronous standby.
+    fn gathers_until(&self) -> Option<Instant> {
+        let RunContext {
+            target,
+            status,
+            clock,
+            ..
+        } = self.surroundings;
+        let until = gathering::waits_until(target, status, &**clock, self.received.ready_bytes())?;
+        let may_wait = self.committing.is_none()
+            && !self.is_full()
+            && self.standby_role() != StandbyRole::Required;
+        may_wait.then_some(until)
     }
 
     /// Nothing waits for a commit, so the tables have all that was received.

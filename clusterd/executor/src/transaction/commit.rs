@@ -283,6 +283,11 @@ async fn propose(
     attempt: &mut Attempt<'_>,
     mut txn: Txn,
 ) -> Result<(Outcome, Committing), Failure> {
+    if attempt.adapter.env().is_flush_behind(&txn.writes) {
+        Box::pin(wait_for_flush(attempt, &txn))
+            .await
+            .map_err(Failure::Final)?;
+    }
     let committing = attempt.cancel.commit();
     if txn_bytes(&txn) > CHUNK_BYTES
         && let Err(error) = Box::pin(stage::stage(attempt, &mut txn)).await
@@ -290,8 +295,21 @@ async fn propose(
         Box::pin(stage::unstage(attempt)).await;
         return Err(error.into());
     }
-    let outcome = attempt.adapter.committer().commit(txn).await;
+    let outcome = attempt
+        .adapter
+        .committer()
+        .commit(attempt.writing_cluster(), txn)
+        .await;
     Ok((outcome.map_err(Failure::Final)?, committing))
+}
+
+async fn wait_for_flush(attempt: &Attempt<'_>, txn: &Txn) -> Result<()> {
+    tokio::select! {
+        biased;
+        flushed = attempt.adapter.env().wait_for_flush(&txn.writes) => flushed,
+        // A round also commits the statements of other sessions.
+        reason = attempt.cancel.ended_early(), if !attempt.cancel.is_committing() => Err(reason),
+    }
 }
 
 /// The indexes that a transaction creates.

@@ -77,7 +77,11 @@ async fn change_locks(
     };
     // The log decides the outcome, so the statement cannot be cancelled meanwhile.
     let committing = attempt.cancel.commit();
-    let outcome = attempt.adapter.committer().commit(txn).await;
+    let outcome = attempt
+        .adapter
+        .committer()
+        .commit(attempt.writing_cluster(), txn)
+        .await;
     drop(committing);
     match outcome.map_err(not_a_commit)? {
         Outcome::NotLocked(NotLocked::Lost) | Outcome::TokenExpired => Err(lost_locks()),

@@ -42,6 +42,13 @@ pub fn threshold(attempt: &Attempt<'_>, point: &ReadPoint, shard: ShardId) -> Op
         .then(|| attempt.adapter.env().files().config().load_bytes(has_parts))
 }
 
+/// The same for COPY, whose rows may also bypass the log to spare other nodes.
+pub fn copy_threshold(attempt: &Attempt<'_>, point: &ReadPoint, shard: ShardId) -> Option<usize> {
+    let (usual, env) = (threshold(attempt, point, shard)?, attempt.adapter.env());
+    let small = env.batch_load_bytes(shard, attempt.last_commit());
+    Some(small.map_or(usual, |small| small.min(usual)))
+}
+
 /// Whether a write of this size, for which no query has reserved memory, has to be a load.
 pub fn exceeds_memory(
     attempt: &Attempt<'_>,

@@ -64,7 +64,9 @@ pub(super) fn note_chunk(
                 .is_deferred(link.key.id, link.key.deferral);
         for key in keys.in_order() {
             if link.exists(&state, &key, ts)? {
-                depend_on(attempt, &link, &key, point, point.ts);
+                if !fault_injection::Bug::LoadLeavesNoKeyNotes.is_active() {
+                    depend_on(attempt, &link, &key, point, point.ts);
+                }
             } else if may_come
                 || link.exists(
                     &attempt.adapter.env().storage().view(),

@@ -4,7 +4,7 @@
 use crate::transaction::commit::CHUNK_BYTES;
 use crate::transaction::rejection;
 use crate::transaction::scratch::empty_txn;
-use node::env::chunks::ChunkSender;
+use node::env::chunks::{self, ChunkSender};
 use repr::error::Result;
 use repr::{Diff, Feature, Row, ShardId, SqlError, SqlState};
 use session::Attempt;
@@ -26,7 +26,8 @@ pub(crate) async fn stage(attempt: &mut Attempt<'_>, txn: &mut Txn) -> Result<()
     'chunks: loop {
         let mut chunks = into_chunks(std::mem::take(&mut txn.writes));
         txn.writes = chunks.pop_back().unwrap_or_default();
-        let mut sender = ChunkSender::new(attempt.adapter.env(), txn.token, txn.staged, chunks);
+        let (committer, cluster) = (attempt.adapter.committer(), attempt.writing_cluster());
+        let mut sender = ChunkSender::new(committer, cluster, txn.token, txn.staged, chunks);
         if may_use_places {
             sender.send_one_at_a_time();
         }
@@ -73,7 +74,11 @@ pub(super) async fn unstage(attempt: &mut Attempt<'_>) {
         ..empty_txn(attempt.context)
     };
     // If this fails, S drops the chunks at the session's next transaction or when it ends.
-    let _ = attempt.adapter.committer().commit(empty).await;
+    let _ = attempt
+        .adapter
+        .committer()
+        .commit(attempt.writing_cluster(), empty)
+        .await;
 }
 
 fn knows_places(adapter: &Adapter) -> bool {
@@ -134,8 +139,9 @@ async fn stage_places(
 
 async fn send_staged(attempt: &Attempt<'_>, txn: &mut Txn, command: &Command) -> Result<()> {
     txn.staged += 1;
-    let outcomes = attempt.adapter.env().propose(command).await?;
-    check_staged(attempt, txn, outcomes.into_iter().next())
+    let (committer, cluster) = (attempt.adapter.committer(), attempt.writing_cluster());
+    let outcome = chunks::stage(committer, cluster, command).await?;
+    check_staged(attempt, txn, outcome)
 }
 
 fn check_staged(attempt: &Attempt<'_>, txn: &Txn, outcome: Option<Outcome>) -> Result<()> {

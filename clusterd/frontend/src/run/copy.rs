@@ -114,7 +114,7 @@ fn begin_copy(
     load::spill_writes(attempt, point)?;
     let threshold = item
         .shard()
-        .and_then(|shard| load::threshold(attempt, point, shard));
+        .and_then(|shard| load::copy_threshold(attempt, point, shard));
     Ok(CopyIn {
         held_bytes_max: threshold.map_or(usize::MAX, |bytes| {
             bytes.min(attempt.memory.bytes_max() / 4)

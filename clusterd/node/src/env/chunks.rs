@@ -1,52 +1,56 @@
 //! Sends the chunks of a large transaction to the log, several at a time on a slow network.
 //!
-//! The window of chunks in flight begins at one. It grows while chunks commit within a round trip of
-//! the quickest one, and shrinks otherwise. So it covers the link's delay, but builds no long queue
-//! in front of other sessions' commits.
+//! The chunks wait in the [queue](super::commit) of their CLUSTER. A sender keeps one more there than
+//! the window lets through, so the transactions of one CLUSTER take turns.
 //!
 //! The state machine ignores a repeated chunk, and refuses one that comes too early. Requests may
 //! overtake each other, so the leader puts them back in order (`ChunkOrder`). Where that fails, as
 //! after an election, the sender goes back to the refused chunk.
 
 use super::Env;
+use super::commit::Committer;
+use fault_injection::Bug;
 use futures::stream::{FuturesOrdered, StreamExt};
 use host::BoxFuture;
-use repr::Feature;
 use repr::error::Result;
+use repr::{ClusterId, Feature};
 use state::command::{Token, Write};
 use state::{Command, Outcome};
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::watch;
 
-/// Limit on the chunks of one transaction in flight.
-const WINDOW_MAX: usize = 32;
 /// The leader keeps the chunks of this many transactions in order.
 const TRANSACTIONS_MAX: usize = 256;
 
 /// See the module.
 pub struct ChunkSender<'a> {
-    env: &'a Env,
+    committer: &'a Committer,
+    cluster: Option<ClusterId>,
     /// Chunks that are not staged yet. The first ones are in flight.
     chunks: VecDeque<Arc<Command>>,
     in_flight: FuturesOrdered<BoxFuture<'a, ChunkAnswer>>,
-    window: usize,
-    window_max: usize,
-    quickest: Duration,
+    may_send_ahead: bool,
+    /// Whether a chunk has been refused for coming too early, and is yet to be staged.
+    is_going_back: bool,
 }
 
 struct ChunkAnswer {
     outcome: Result<Option<Outcome>>,
-    took: Duration,
     /// Whether the chunk was sent before its predecessor was staged.
     was_ahead: bool,
 }
 
 impl<'a> ChunkSender<'a> {
     /// `first`: the number of the first chunk.
-    pub fn new(env: &'a Env, token: Token, first: u32, chunks: VecDeque<Vec<Write>>) -> Self {
+    pub fn new(
+        committer: &'a Committer,
+        cluster: Option<ClusterId>,
+        token: Token,
+        first: u32,
+        chunks: VecDeque<Vec<Write>>,
+    ) -> Self {
         let command = |(writes, number)| {
             Arc::new(Command::Stage {
                 token,
@@ -54,39 +58,34 @@ impl<'a> ChunkSender<'a> {
                 writes,
             })
         };
-        let is_ordered = env.storage.view().catalog().level.has(Feature::Pipelining);
         ChunkSender {
-            env,
+            committer,
+            cluster,
             chunks: chunks.into_iter().zip(first..).map(command).collect(),
             in_flight: FuturesOrdered::new(),
-            window: 1,
-            window_max: if is_ordered { WINDOW_MAX } else { 1 },
-            quickest: Duration::MAX,
+            may_send_ahead: committer.env().has_feature(Feature::Pipelining),
+            is_going_back: false,
         }
     }
 
     /// For a caller that may use the numbers of unstaged chunks for other content: a chunk that was
     /// sent ahead could still arrive, and take its place.
     pub fn send_one_at_a_time(&mut self) {
-        self.window_max = 1;
+        self.may_send_ahead = false;
     }
 
     /// Stages the next chunk, and returns its outcome, if it has one. `None` after the last chunk.
     pub async fn stage_next(&mut self) -> Option<Result<Option<Outcome>>> {
         loop {
             self.fill_window();
-            let ChunkAnswer {
-                outcome,
-                took,
-                was_ahead,
-            } = self.in_flight.next().await?;
+            let ChunkAnswer { outcome, was_ahead } = self.in_flight.next().await?;
             if was_ahead && matches!(outcome, Ok(Some(Outcome::Invalid { .. }))) {
-                (self.in_flight, self.window) = (FuturesOrdered::new(), 1);
+                (self.in_flight, self.is_going_back) = (FuturesOrdered::new(), true);
                 continue;
             }
             if outcome.is_ok() {
                 self.chunks.pop_front();
-                self.adapt_window(took);
+                self.is_going_back = false;
             }
             return Some(outcome);
         }
@@ -105,39 +104,33 @@ impl<'a> ChunkSender<'a> {
     }
 
     fn fill_window(&mut self) {
-        for chunk in self
-            .chunks
-            .iter()
-            .take(self.window)
-            .skip(self.in_flight.len())
-        {
-            let (env, chunk, was_ahead) = (self.env, Arc::clone(chunk), !self.in_flight.is_empty());
+        let (committer, cluster) = (self.committer, self.cluster);
+        let count = match (self.may_send_ahead, self.is_going_back) {
+            (true, false) if Bug::ChunksBypassQueues.is_active() => self.chunks.len(),
+            (true, false) => committer.window_chunks() + 1,
+            (false, _) | (_, true) => 1,
+        };
+        for chunk in self.chunks.iter().take(count).skip(self.in_flight.len()) {
+            let (chunk, was_ahead) = (Arc::clone(chunk), !self.in_flight.is_empty());
             self.in_flight.push_back(Box::pin(async move {
-                let sent = env.host.clock.now();
-                let outcomes = env.propose(&chunk).await;
-                ChunkAnswer {
-                    outcome: outcomes.map(|outcomes| outcomes.into_iter().next()),
-                    took: env.host.clock.now().since(sent),
-                    was_ahead,
-                }
+                let outcome = stage(committer, cluster, &chunk).await;
+                ChunkAnswer { outcome, was_ahead }
             }));
         }
     }
+}
 
-    fn adapt_window(&mut self, took: Duration) {
-        self.quickest = self.quickest.min(took);
-        let queued = took - self.quickest;
-        let has_room = self
-            .env
-            .long_round_trip()
-            .is_some_and(|round_trip| queued < round_trip);
-        let window = if has_room {
-            self.window + 1
-        } else {
-            self.window - 1
-        };
-        self.window = window.clamp(1, self.window_max);
-    }
+/// Sends one chunk of a transaction, and waits until this node has applied it.
+pub async fn stage(
+    committer: &Committer,
+    cluster: Option<ClusterId>,
+    chunk: &Command,
+) -> Result<Option<Outcome>> {
+    let env = committer.env();
+    env.check_command(chunk)?;
+    let applied = committer.stage(cluster, env.encode(chunk)?, true).await?;
+    env.wait_applied(applied.index).await?;
+    Ok(applied.outcomes.into_iter().next())
 }
 
 /// The last chunk that the leader has proposed, for each recent transaction of another gateway.
@@ -157,7 +150,7 @@ impl ChunkOrder {
         let mut proposed = self.0.subscribe();
         let turn = async { drop(proposed.wait_for(|all| !all.iter().any(is_behind)).await) };
         host::within(&*env.host.clock, env.patience(), turn).await;
-        // The first poll puts the proposal into the queue of the Raft group.
+        // The first poll puts the proposal into the queue of its CLUSTER.
         let mut proposal = pin!(proposal);
         let begun = futures::poll!(proposal.as_mut());
         self.0.send_modify(|all| {

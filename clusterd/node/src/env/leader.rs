@@ -21,7 +21,7 @@ use mesh::{CallError, Delivery, Message};
 use protocol::{ClaimAnswer, Kind, Lane, ProposeAnswer, ReadPointAnswer, ReadPointCall};
 use raft::{ProposeError, ReadError};
 use repr::error::Result;
-use repr::{NodeId, SqlError, SqlState, Timestamp};
+use repr::{ClusterId, Feature, NodeId, SqlError, SqlState, Timestamp};
 use state::{Command, Outcome};
 use std::pin::pin;
 use std::sync::atomic::Ordering;
@@ -42,6 +42,8 @@ pub struct Applied {
     pub index: u64,
     /// One per transaction.
     pub outcomes: Vec<Outcome>,
+    /// The time of its apply, if this node is that leader.
+    pub apply_time: Option<Duration>,
 }
 
 /// Why an attempt failed.
@@ -325,7 +327,7 @@ impl Env {
 
     /// Encodes a command. Errors: it is larger than some node may be able to read; such an entry
     /// would stop that node at every start.
-    fn encode(&self, command: &Command) -> Result<Bytes> {
+    pub(super) fn encode(&self, command: &Command) -> Result<Bytes> {
         let bytes = Bytes::from(command.encode());
         let limit = Command::bytes_max(self.storage().view().catalog().level);
         if bytes.len() > limit {
@@ -351,16 +353,31 @@ impl Env {
     /// includes it.
     pub fn propose_at<'a>(&'a self, command: &'a Command) -> BoxFuture<'a, Result<Applied>> {
         Box::pin(async move {
-            // The committer has checked the transactions of a batch one by one.
-            if !matches!(command, Command::Batch(_)) {
-                self.check_command(command)?;
-            }
-            let bytes = self.encode(command)?;
+            self.check_command(command)?;
+            self.propose_for(None, command).await
+        })
+    }
+
+    /// The same for the committer, which has checked the command, and names the CLUSTER that writes.
+    pub(super) async fn propose_for(
+        &self,
+        cluster: Option<ClusterId>,
+        command: &Command,
+    ) -> Result<Applied> {
+        self.propose_encoded(cluster, self.encode(command)?).await
+    }
+
+    pub(super) fn propose_encoded(
+        &self,
+        cluster: Option<ClusterId>,
+        bytes: Bytes,
+    ) -> BoxFuture<'_, Result<Applied>> {
+        Box::pin(async move {
             let mut deadline = self.deadline();
             let mut perhaps_done = false;
             loop {
                 let (asked, sent) = (self.leader(), self.host.clock.now());
-                let failed = match self.try_propose(bytes.clone()).await {
+                let failed = match self.try_propose(cluster, bytes.clone()).await {
                     // An earlier attempt may have committed the command, even if this one was refused.
                     Ok(Err(error)) if perhaps_done => {
                         return Err(unknown_outcome_after(&error.message));
@@ -389,7 +406,7 @@ impl Env {
         })
     }
 
-    async fn try_propose(&self, command: Bytes) -> Attempt<Applied> {
+    async fn try_propose(&self, cluster: Option<ClusterId>, command: Bytes) -> Attempt<Applied> {
         match self.leader_elsewhere()? {
             None if self.is_stalled_without_quorum() => Err(Failed::not_done(ReadError::NoQuorum)),
             None => match self
@@ -399,7 +416,8 @@ impl Env {
                 None => Err(Failed::perhaps("no quorum confirms the entry")),
                 Some(Ok(done)) => Ok(Ok(Applied {
                     index: done.pos.index,
-                    outcomes: done.response,
+                    outcomes: done.response.outcomes,
+                    apply_time: Some(done.response.apply_time),
                 })),
                 Some(Err(ProposeError::TooLarge { bytes, limit })) => {
                     Ok(Err(too_large(bytes as u64, limit as u64)))
@@ -409,11 +427,21 @@ impl Env {
                 Some(Err(ProposeError::Unknown { reason })) => Err(Failed::perhaps(reason)),
             },
             Some(leader) => {
-                let bytes = self.ask(leader, Kind::PROPOSE, command).await?;
+                let (kind, body) =
+                    match cluster.filter(|_| self.has_feature(Feature::ClusterQueues)) {
+                        Some(cluster) => (
+                            Kind::PROPOSE_FOR_CLUSTER,
+                            protocol::with_cluster(command, cluster),
+                        ),
+                        None => (Kind::PROPOSE, command),
+                    };
+                let bytes = self.ask(leader, kind, body).await?;
                 match ProposeAnswer::decode(&bytes).map_err(Failed::perhaps)? {
-                    ProposeAnswer::Applied { index, outcomes } => {
-                        Ok(Ok(Applied { index, outcomes }))
-                    }
+                    ProposeAnswer::Applied { index, outcomes } => Ok(Ok(Applied {
+                        index,
+                        outcomes,
+                        apply_time: None,
+                    })),
                     ProposeAnswer::NotLeader { .. } => {
                         Err(Failed::not_done("the leader has changed"))
                     }

@@ -146,6 +146,7 @@ pub fn acquire(
             }
         }
         if let Some(index) = index {
+            env.group.note_use();
             env.applied_in_time(index).await?.ok()?;
         }
         Some(answer)

@@ -31,17 +31,27 @@ pub struct BatchPacer {
 impl BatchPacer {
     /// How long the next batch has to wait; `None`: until one of those in flight has completed.
     pub fn delay(&self, env: &Env, in_flight: usize) -> Option<Duration> {
+        self.delay_at(env.host.clock.now(), env.long_round_trip(), in_flight)
+    }
+
+    pub(super) fn delay_at(
+        &self,
+        now: Instant,
+        round_trip: Option<Duration>,
+        in_flight: usize,
+    ) -> Option<Duration> {
         if in_flight == 0 {
             return Some(Duration::ZERO);
         }
-        let round_trip = env
-            .long_round_trip()
-            .filter(|_| in_flight < IN_FLIGHT_MAX)?;
-        let due = self.last_sent + round_trip / BATCHES_PER_ROUND_TRIP;
-        Some(due.since(env.host.clock.now()))
+        let round_trip = round_trip.filter(|_| in_flight < IN_FLIGHT_MAX)?;
+        Some((self.last_sent + round_trip / BATCHES_PER_ROUND_TRIP).since(now))
     }
 
     pub fn note_sent(&mut self, env: &Env) {
-        self.last_sent = env.host.clock.now();
+        self.note_sent_at(env.host.clock.now());
+    }
+
+    pub(super) fn note_sent_at(&mut self, now: Instant) {
+        self.last_sent = now;
     }
 }

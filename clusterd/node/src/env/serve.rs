@@ -9,9 +9,9 @@ use host::BoxFuture;
 use mesh::{Refusal, Request};
 use protocol::{ClaimAnswer, Kind, Lane, ProposeAnswer, ReadPointAnswer, ReadPointCall};
 use raft::{ProposeError, ReadError, VoterConfirmation};
-use repr::NodeId;
 use repr::error::ErrorKind;
-use state::{Command, Txn};
+use repr::{ClusterId, NodeId};
+use state::Command;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -31,7 +31,19 @@ impl Env {
         let propose = move |request: Request| -> Answer {
             let env = Arc::clone(&env);
             Box::pin(async move {
-                let answer = env.answer_proposal(request.body).await?;
+                let answer = env.answer_proposal(None, request.body).await?;
+                Ok(Bytes::from(answer.encode()))
+            })
+        };
+        let env = Arc::clone(self);
+        let propose_for = move |request: Request| -> Answer {
+            let env = Arc::clone(&env);
+            Box::pin(async move {
+                let (command, cluster) =
+                    protocol::split_cluster(&request.body).ok_or_else(|| {
+                        Refusal::Malformed("the proposal names no cluster".to_owned())
+                    })?;
+                let answer = env.answer_proposal(Some(cluster), command).await?;
                 Ok(Bytes::from(answer.encode()))
             })
         };
@@ -51,16 +63,29 @@ impl Env {
         let transport = &self.transport;
         transport.serve_calls(Lane::Control, Kind::LEAD_CLAIM, Arc::new(claim));
         transport.serve_calls(Lane::Control, Kind::PROPOSE, Arc::new(propose));
+        transport.serve_calls(
+            Lane::Control,
+            Kind::PROPOSE_FOR_CLUSTER,
+            Arc::new(propose_for),
+        );
         transport.serve_calls(Lane::Control, Kind::READ_POINT, Arc::new(read));
         super::locks::serve(self);
         super::new_keys::serve(self);
         super::transfer::serve(self);
     }
 
-    async fn answer_proposal(&self, body: Bytes) -> Result<ProposeAnswer, Refusal> {
+    async fn answer_proposal(
+        &self,
+        cluster: Option<ClusterId>,
+        body: Bytes,
+    ) -> Result<ProposeAnswer, Refusal> {
         if !self.group.is_leader() {
             let leader = self.leader();
             return Ok(ProposeAnswer::NotLeader { leader });
+        }
+        let (bytes, limit) = (body.len() as u64, self.group.payload_bytes_max() as u64);
+        if bytes > limit {
+            return Ok(ProposeAnswer::TooLarge { bytes, limit });
         }
         // Every node must be able to decode the log, so commands that do not decode are refused.
         let command =
@@ -68,12 +93,15 @@ impl Env {
         Ok(match (command, self.committer.get()) {
             // The committer checks by itself which transactions increase the data.
             (Command::Batch(batch), Some(committer)) => {
-                answer_batch(committer, batch.txns, body.len()).await
+                answer_of(committer.commit_many(cluster, batch.txns, body.len()).await)
             }
             (command, _) if self.check_command(&command).is_err() => ProposeAnswer::DiskFull,
-            (Command::Stage { token, number, .. }, _) => {
-                let answer = self.answer_command(body);
-                self.chunk_order.in_turn(self, token, number, answer).await
+            (Command::Stage { token, number, .. }, Some(committer)) => {
+                let staged = committer.stage(cluster, body, false);
+                answer_of(self.chunk_order.in_turn(self, token, number, staged).await)
+            }
+            (Command::StageDeletes { .. }, Some(committer)) => {
+                answer_of(committer.stage(cluster, body, false).await)
             }
             (_, _) => self.answer_command(body).await,
         })
@@ -87,7 +115,7 @@ impl Env {
         match done {
             Ok(done) => ProposeAnswer::Applied {
                 index: done.pos.index,
-                outcomes: done.response,
+                outcomes: done.response.outcomes,
             },
             Err(ProposeError::NotLeader { leader }) => ProposeAnswer::NotLeader {
                 leader: leader.map(NodeId),
@@ -128,11 +156,13 @@ fn witness_of(request: &Request) -> Result<Option<VoterConfirmation>, Refusal> {
     }))
 }
 
-/// Commits another gateway's transactions. If this node loses its leadership meanwhile, it forwards
-/// them to the next leader; the gateway may also retry there, with the same tokens.
-async fn answer_batch(committer: &Committer, txns: Vec<Txn>, bytes: usize) -> ProposeAnswer {
-    match committer.commit_many(txns, bytes).await {
-        Ok(Applied { index, outcomes }) => ProposeAnswer::Applied { index, outcomes },
+/// The answer to a request that has passed the committer. If this node has lost its leadership
+/// meanwhile, it has forwarded the request; the gateway may also retry there, with the same tokens.
+fn answer_of(committed: repr::error::Result<Applied>) -> ProposeAnswer {
+    match committed {
+        Ok(Applied {
+            index, outcomes, ..
+        }) => ProposeAnswer::Applied { index, outcomes },
         // Both are definite: nothing was proposed.
         Err(error) if error.kind().is_no_space() => ProposeAnswer::DiskFull,
         Err(error) if error.kind() == ErrorKind::Unreachable => {

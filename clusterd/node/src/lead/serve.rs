@@ -14,6 +14,7 @@ use crate::wire::{MessageReceiver, MessageSender};
 use bytes::Bytes;
 use host::BoxFuture;
 use mesh::{CallHandler, Caller, Refusal as Refused, Request, Stream, StreamHandler};
+use plan::lir::ExportKind;
 use protocol::checkpoints::CopyCall;
 use protocol::cluster::{
     self, CALL_BYTES_MAX, ClusterInfoCall, ClustersLed, ComputeCall, FeedCall, PeekAnswer,
@@ -22,9 +23,12 @@ use protocol::cluster::{
 use protocol::instance::{ExchangeCall, Invitation};
 use protocol::operators::{AnalyzeAnswer, AnalyzeCall, MeasureCall};
 use protocol::{Command, Kind, Lane, Numbered, PeekResponse, PeekRows, Refusal, Response};
+use raft::InUse;
+use repr::GlobalId;
 use repr::codec::CodecError;
 use repr::{ClusterId, NodeId};
 use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::mpsc;
@@ -233,6 +237,7 @@ fn malformed(error: CodecError) -> Refused {
 impl Clusters {
     /// Answers a read as the leader, or as the host of a replica.
     async fn answer_read(self: Arc<Self>, body: Bytes) -> Result<Bytes, Refused> {
+        self.shared.env.group().note_use();
         let call = cluster::decode(CALL_BYTES_MAX, &body).map_err(malformed)?;
         let (call, query) = match call {
             PeekCall::WithQuery { call, query } => (*call, Some(query)),
@@ -484,6 +489,7 @@ impl Clusters {
             catalog_version,
         } = call;
         let (_, lead) = self.lead_of(cluster).await?;
+        let _in_use = self.shared.env.group().keep_in_use();
         let (mut batches, _until_done) = lead.subscribe(&dataflow, catalog_version).await?;
         drop(lead);
         if sender.send(&SubscribeMessage::Begun).await.is_err() {
@@ -505,6 +511,18 @@ impl Clusters {
             && let Err(error) = self.shared.env.wait_for_time(as_of).await
         {
             tracing::debug!(%error, "the tables have not reached the as_of of a dataflow");
+        }
+    }
+
+    /// Keeps this node in use while its replica feeds a subscriber.
+    fn follow_subscriptions(&self, command: &Command, running: &mut BTreeMap<GlobalId, InUse>) {
+        if let Command::CreateDataflow { id, dataflow, .. } = command
+            && (dataflow.exports.iter())
+                .any(|export| matches!(export.kind, ExportKind::Subscribe { .. }))
+        {
+            running.insert(*id, self.shared.env.group().keep_in_use());
+        } else if let Command::AllowCompaction { id, frontier: None } = command {
+            running.remove(id);
         }
     }
 
@@ -560,7 +578,9 @@ impl Clusters {
         let _kept = process.keep_feed(number, batches);
         let mut orders = MessageReceiver::new(receiver);
         let read = async {
+            let mut subscriptions = BTreeMap::new();
             while let Some(Ok(numbered)) = orders.next::<Numbered>().await {
+                self.follow_subscriptions(&numbered.command, &mut subscriptions);
                 self.catch_up(&numbered.command).await;
                 if !session.send(numbered) {
                     return;

@@ -33,6 +33,7 @@ pub struct SubscribeHandle {
     catalog_version: u64,
     seen: Resume,
     source: Option<Source>,
+    _in_use: raft::InUse,
 }
 
 /// The current source of batches.
@@ -64,6 +65,7 @@ impl SubscribeHandle {
     ) -> Result<SubscribeHandle> {
         let mut handle = SubscribeHandle {
             seen: Resume::new(dataflow.as_of.unwrap_or(0)),
+            _in_use: site.shared.env.group().keep_in_use(),
             site,
             dataflow,
             catalog_version,

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use catalog::session::Gateway;
 use fault_injection::Bug;
+use futures::future::join_all;
 use parts::{PartId, Result};
 use protocol::Lane;
 use protocol::cluster::decode;
@@ -130,25 +131,21 @@ async fn delete(env: &Env, present: &BTreeSet<PartId>) -> Result<()> {
     let (spare, mut unused) = garbage(env, &state, present);
     // At once, because the placement may want them again.
     remove(env, spare).await?;
-    for node in state.members().nodes().values() {
-        if unused.is_empty()
-            || node.status == NodeStatus::Removed
-            || node.id == env.node()
-            || state.copy_policy().absent.contains(&node.id)
-            || Bug::PartDeletedInUse.is_active()
-        {
-            continue;
-        }
-        let answer = call(
-            env,
-            node.id,
-            Lane::Peek,
-            &PartCall::Unused {
-                applied: state.applied(),
-                parts: unused.clone(),
-            },
-        )
-        .await;
+    let others = state.members().nodes().values().filter(|node| {
+        !unused.is_empty()
+            && node.status != NodeStatus::Removed
+            && node.id != env.node()
+            && !state.copy_policy().absent.contains(&node.id)
+            && !Bug::PartDeletedInUse.is_active()
+    });
+    let question = PartCall::Unused {
+        applied: state.applied(),
+        parts: unused.clone(),
+    };
+    // All at once, because an idle learner answers only after its next batch of entries.
+    let asked = Vec::from_iter(others.map(|node| call(env, node.id, Lane::Peek, &question)));
+    drop(state);
+    for answer in join_all(asked).await {
         let agreed: BTreeSet<PartId> = answer
             .ok()
             .and_then(|answer| decode(MESSAGE_BYTES_MAX, &answer).ok())

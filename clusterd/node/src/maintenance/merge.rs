@@ -1,4 +1,4 @@
-//! Merges runs, and builds the trees that tables lack. The tables are spread over the nodes.
+//! Merges runs, and builds the trees that tables lack. A node of each table's home does that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,6 +19,8 @@ use crate::env::transfer::{blocking, replicate};
 
 /// A merge of up to this number of full parts is small.
 const SMALL_PARTS: u64 = 8;
+/// While a tree is being built, the rows are merged only if they have more runs than this.
+const RUNS_BESIDE_BUILD_MAX: usize = 16;
 /// The session that has changed a table's indexes gets this long to build their trees itself.
 const BUILD_AFTER: Duration = Duration::from_secs(60);
 
@@ -86,7 +88,7 @@ impl<'a> Merger<'a> {
             .shards()
             .filter(|shard| shard.has_parts() && !self.failed.contains_key(&shard.id));
         let shards: Vec<_> = shards
-            .filter(|shard| is_own(self.env, &state, shard.id))
+            .filter(|shard| self.env.merges(&state, shard.id))
             .collect();
         let lacking = shards
             .iter()
@@ -111,8 +113,12 @@ impl<'a> Merger<'a> {
             let free = tree.runs.iter().filter(|run| claims.is_free(run));
             let since = state.since(id)?;
             let runs = parts::runs_to_merge(&free.cloned().collect::<Vec<_>>(), since);
-            let fits = self.size == JobSize::Large && !disturbs_build(&state, id, &tree.key)
-                || runs.iter().map(Run::bytes).sum::<u64>() <= small_bytes;
+            let is_small = runs.iter().map(Run::bytes).sum::<u64>() <= small_bytes;
+            let fits = if disturbs_build(&state, id, &tree.key) {
+                is_small && tree.runs.len() > RUNS_BESIDE_BUILD_MAX
+            } else {
+                is_small || self.size == JobSize::Large
+            };
             (fits && !runs.is_empty()).then_some((id, tree, runs, since))
         });
         let (id, tree, runs, since) = merges.max_by_key(|(_, tree, ..)| tree.runs.len())?;
@@ -154,7 +160,7 @@ pub(super) async fn merge_runs(
             .filter(|part| !old.contains(&part.id))
             .cloned()
             .collect();
-        replicate(env, new, &mut holders).await?;
+        replicate(env, shard, new, &mut holders).await?;
         claim.extend(&outputs);
         let inputs = before.iter().map(Run::fingerprint).collect();
         if !propose(
@@ -174,21 +180,6 @@ pub(super) async fn merge_runs(
         }
     }
     Ok(true)
-}
-
-/// By rendezvous hashing over the nodes that answer, full ones last. Nodes may disagree for a moment.
-fn is_own(env: &Env, state: &State, shard: ShardId) -> bool {
-    let nodes = state
-        .members()
-        .active_core_nodes()
-        .filter(|node| !env.is_silent(*node));
-    let rank = |node: &repr::NodeId| {
-        (
-            state.full_nodes().contains_key(node),
-            xxhash_rust::xxh3::xxh3_64_with_seed(&shard.0.to_le_bytes(), node.0),
-        )
-    };
-    env.leader().is_some() && nodes.min_by_key(rank) == Some(env.node())
 }
 
 /// A merge of the rows would have a build start again.
@@ -253,7 +244,7 @@ async fn set_trees(
             keys[0] != *shard.forest().row_key() || !shard.forest().trees.contains(tree)
         });
         let parts = built.parts().cloned().collect();
-        replicate(env, parts, &mut holders).await?;
+        replicate(env, id, parts, &mut holders).await?;
         let inputs = shard
             .forest()
             .row_runs()

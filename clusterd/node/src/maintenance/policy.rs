@@ -19,9 +19,11 @@ use crate::env::transfer::blocking;
 /// copies again when it has twice as much.
 const RESERVED_PARTS: u64 = 32;
 
-/// A node may get room just because the last parts are gone.
+/// A node may get room just because the last parts are gone, or lack it for the first flush.
 pub(super) fn is_needed(state: &State) -> bool {
-    !state.parts().is_empty() || !state.full_nodes().is_empty()
+    !state.parts().is_empty()
+        || !state.full_nodes().is_empty()
+        || state.shards().any(|shard| shard.sealed_at().is_some())
 }
 
 /// `balanced`: the inputs for which the last call has found nothing to move.
@@ -31,35 +33,8 @@ pub(super) async fn update(
     now: Instant,
     balanced: &mut Option<BalanceInputs>,
 ) -> Result<()> {
-    let was_full = env
-        .storage()
-        .view()
-        .full_nodes()
-        .contains_key(&gateway.node);
-    let is_full = !has_room_for(env, RESERVED_PARTS * if was_full { 2 } else { 1 });
-    if is_full != was_full {
-        if is_full {
-            tracing::warn!("the disk is nearly full; new parts go to other nodes where possible");
-        }
-        let since = env
-            .files()
-            .pins()
-            .own()
-            .map(|(next, _)| next)
-            .filter(|_| is_full);
-        propose(env, PartOp::SetFull { gateway, since }).await?;
-    }
+    report_room(env, gateway).await?;
     if !env.group().is_leader() {
-        return Ok(());
-    }
-    if is_full
-        && !env
-            .files()
-            .has_room_for(env.files().config().tail_bytes as u64)
-        && let Some(successor) = voter_with_room(env)
-    {
-        tracing::warn!(%successor, "the disk has no room for a flush; transferring leadership");
-        env.hand_over_to(successor.0).await;
         return Ok(());
     }
     let state = env.storage().view();
@@ -88,19 +63,27 @@ pub(super) async fn update(
     Ok(())
 }
 
-/// A voter that can take over the flushes, which are the leader's work.
-fn voter_with_room(env: &Env) -> Option<NodeId> {
-    let (state, voters) = (
-        env.storage().view(),
-        env.group().status().borrow().voters.clone(),
-    );
-    let mut others = state
-        .members()
-        .active_core_nodes()
-        .filter(|node| *node != env.node());
-    others.find(|node| {
-        voters.contains(&node.0) && !env.is_silent(*node) && !state.full_nodes().contains_key(node)
-    })
+/// Tells ENV whether this node is full, if that has changed.
+pub(super) async fn report_room(env: &Env, gateway: Gateway) -> Result<()> {
+    let was_full = env
+        .storage()
+        .view()
+        .full_nodes()
+        .contains_key(&gateway.node);
+    let is_full = !has_room_for(env, RESERVED_PARTS * if was_full { 2 } else { 1 });
+    if is_full != was_full {
+        if is_full {
+            tracing::warn!("the disk is nearly full; new parts go to other nodes where possible");
+        }
+        let since = env
+            .files()
+            .pins()
+            .own()
+            .map(|(next, _)| next)
+            .filter(|_| is_full);
+        propose(env, PartOp::SetFull { gateway, since }).await?;
+    }
+    Ok(())
 }
 
 /// A full node stands in for missing ones with half of its reserve.

@@ -157,7 +157,7 @@ async fn flush_deletions(env: &Env, shard: ShardId) -> Result<()> {
     Ok(())
 }
 
-/// Waits until ENV's leader has flushed the batches that are sealed now.
+/// Waits until the batches that are sealed now have been flushed.
 async fn await_flush(env: &Env, shard: ShardId) -> Result<()> {
     let sealed_at = |state: &State| state.shard(shard)?.sealed_at();
     let Some(seal) = sealed_at(&env.storage().view()) else {

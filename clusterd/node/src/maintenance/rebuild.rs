@@ -34,7 +34,7 @@ pub async fn rebuild_tree(env: &Env, id: ShardId, key: &TreeKey) -> Result<()> {
         let (table, wanted) = (Arc::clone(&shard), key.clone());
         let outputs = blocking(env, move || table.table().derive_tree(&wanted)).await?;
         let parts = outputs.iter().flat_map(Run::parts).cloned().collect();
-        replicate(env, parts, &mut holders).await?;
+        replicate(env, id, parts, &mut holders).await?;
         let replace = PartOp::Merge {
             shard: id,
             tree: key.clone(),

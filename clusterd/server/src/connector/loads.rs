@@ -94,6 +94,11 @@ impl Loads {
         Ok(())
     }
 
+    /// Whether the next commit has earlier writes to the table, in the log or in parts.
+    pub fn has_writes_to(&self, shard: ShardId) -> bool {
+        self.tables.contains_key(&shard)
+    }
+
     pub fn is_empty(&self) -> bool {
         self.writers.is_empty() && self.tables.values().all(|table| table.finished.is_empty())
     }

@@ -12,17 +12,21 @@ use super::loads::Loads;
 use super::migration::Migrator;
 use super::pending::PendingWrites;
 use super::report::status_name;
+use super::streaming::StreamingLoads;
 use super::table_rows::TableRows;
 use catalog::session::Session;
 use catalog::{Item, Origin};
-use connect::{Claim, Failure, State as Stage, Status, TableChanges, TableId, Target, TargetError};
+use connect::{
+    Claim, Failure, Gathering, State as Stage, Status, TableChanges, TableId, Target, TargetError,
+};
 use connector_config::runner::RunnerId;
 use executor::transaction::stage::into_chunks;
+use fault_injection::Bug;
 use host::BoxFuture;
 use node::env::chunks::ChunkSender;
 use node::outcome::unknown_outcome;
 use repr::error::ErrorKind;
-use repr::{Diff, GlobalId, PgTimestamp, Row, ShardId, SqlError, SqlState, Timestamp};
+use repr::{ClusterId, Diff, GlobalId, PgTimestamp, Row, ShardId, SqlError, SqlState, Timestamp};
 use session::adapter::Adapter;
 use state::command::{CatalogOp, Check, Command, Token, Write};
 use state::progress::{Progress, SourceProgress, TableProgress};
@@ -46,6 +50,7 @@ const SLOT_HINT: &str = "The upstream server first waits for all transactions th
 pub(super) struct Tables {
     adapter: Arc<Adapter>,
     source: GlobalId,
+    cluster: Option<ClusterId>,
     shard: ShardId,
     name: String,
     pub is_sink: bool,
@@ -63,6 +68,7 @@ pub(super) struct Tables {
     /// Locked during each commit, so that the runner has one in flight.
     known: Mutex<RunnerState>,
     loads: parking_lot::Mutex<Loads>,
+    streaming: StreamingLoads,
     pending: Arc<Mutex<PendingWrites>>,
 }
 
@@ -170,6 +176,8 @@ impl Tables {
         Tables {
             adapter: Arc::clone(adapter),
             source: source.id,
+            cluster: source.cluster(),
+            streaming: StreamingLoads::new(adapter.env(), source.id),
             shard: source.shard().expect("a source has a shard"),
             name: made_for.name.clone(),
             is_sink: source.sink().is_some(),
@@ -319,8 +327,9 @@ impl Tables {
     }
 
     async fn send_txn(&self, txn: Txn) -> Result<Timestamp, TargetError> {
+        let cluster = self.cluster;
         match self
-            .at_env(|adapter| async move { adapter.committer().commit(txn).await })
+            .at_env(|adapter| async move { adapter.committer().commit(cluster, txn).await })
             .await
         {
             Ok(outcome) => committed(outcome),
@@ -363,7 +372,7 @@ impl Tables {
             .map_err(failure)
     }
 
-    /// The writes for the log: the changes that neither stay pending nor go into loads.
+    /// The writes of the changes that do not stay pending.
     async fn writes(&self, changes: Vec<TableChanges>) -> Result<Vec<Write>, TargetError> {
         let (state, mut writes) = (self.adapter.env().storage().view(), vec![]);
         for changes in changes {
@@ -372,45 +381,64 @@ impl Tables {
                 self.with_pending(|pending, state| pending.add(state, write))
                     .await?;
             } else {
-                writes.push(self.divert(&state, write)?);
+                writes.push(write);
             }
         }
         Ok(writes)
     }
 
-    /// Turns the pending writes into loads, and adds the others to `writes`.
-    ///
+    /// Divides the last changes of a commit and the pending writes. Returns the writes for the log, and
+    /// the streaming loads; other loads are in `self.loads`.
+    async fn divide(
+        &self,
+        changes: Vec<TableChanges>,
+    ) -> Result<(Vec<Write>, Vec<Check>), TargetError> {
+        let mut writes = self.writes(changes).await?;
+        let has_pending = !self.pending.lock().await.is_empty();
+        let mut spilled = vec![];
+        if has_pending {
+            for (write, load) in self.with_pending(PendingWrites::finish).await? {
+                spilled.extend((!load.is_empty()).then_some((write.shard, load)));
+                writes.push(write);
+            }
+        }
+        let may_load = |shard| {
+            !self.loads.lock().has_writes_to(shard) && spilled.iter().all(|(id, _)| *id != shard)
+        };
+        let streamed = self.streaming.take_loads(&mut writes, may_load).await;
+        let mut writes = self.divert(writes).await?;
+        for (shard, load) in spilled {
+            self.loads.lock().add(shard, load);
+        }
+        if has_pending && !self.loads.lock().is_empty() {
+            self.stage_beside_loads(std::mem::take(&mut writes)).await?;
+        }
+        Ok((writes, streamed))
+    }
+
     /// A node that is short of memory refuses rows for the log, and the work on large loads may cause
     /// that in every attempt. So beside loads, the rows are staged first, once memory is free again.
-    async fn finish_pending(&self, writes: &mut Vec<Write>) -> Result<(), TargetError> {
-        if self.pending.lock().await.is_empty() {
-            return Ok(());
-        }
+    async fn stage_beside_loads(&self, writes: Vec<Write>) -> Result<(), TargetError> {
         let env = self.adapter.env();
-        for (write, load) in self.with_pending(PendingWrites::finish).await? {
-            let write = self.divert(&env.storage().view(), write)?;
-            self.loads.lock().add(write.shard, load);
-            writes.push(write);
-        }
-        if self.loads.lock().is_empty() {
-            return Ok(());
-        }
         let clock = &*self.adapter.host().clock;
         let began = clock.now();
         while env.memory_low().load(Ordering::Relaxed) && clock.now().since(began) < MEMORY_WAIT_MAX
         {
             clock.sleep(MEMORY_WAIT_MAX / 100).await;
         }
-        self.send_chunks(into_chunks(std::mem::take(writes))).await
+        self.send_chunks(into_chunks(writes)).await
     }
 
-    fn divert(&self, state: &State, mut write: Write) -> Result<Write, TargetError> {
-        let config = self.adapter.env().files().config();
-        self.loads
-            .lock()
-            .divert(state, config, &mut write)
-            .map_err(failure)?;
-        Ok(write)
+    /// Moves the rows of large writes into loads. Returns the rest when the log can take it.
+    async fn divert(&self, mut writes: Vec<Write>) -> Result<Vec<Write>, TargetError> {
+        let env = self.adapter.env();
+        for write in &mut writes {
+            let (state, config) = (env.storage().view(), env.files().config());
+            let diverted = self.loads.lock().divert(&state, config, write);
+            diverted.map_err(failure)?;
+        }
+        env.wait_for_flush(&writes).await.map_err(failure)?;
+        Ok(writes)
     }
 
     /// Sends chunks of the next commit, after those of earlier calls. The chunks wait on the
@@ -433,6 +461,7 @@ impl Tables {
         let (arrived, sending) = oneshot::channel();
         let earlier = known.sending.replace(sending);
         drop(known);
+        let cluster = self.cluster;
         let sent = self.at_env(|adapter| async move {
             if let Some(earlier) = earlier
                 && let Ok(Err(refusal)) = earlier.await
@@ -440,7 +469,7 @@ impl Tables {
                 let _ = arrived.send(Err(refusal.clone()));
                 return Ok(Err(refusal));
             }
-            let sent = propose_chunks(&adapter, token, first, chunks).await;
+            let sent = propose_chunks(&adapter, cluster, token, first, chunks).await;
             let _ = arrived.send(sent.clone());
             Ok(sent)
         });
@@ -533,11 +562,12 @@ impl RunnerState {
 
 async fn propose_chunks(
     adapter: &Adapter,
+    cluster: Option<ClusterId>,
     token: Token,
     first: u32,
     chunks: VecDeque<Vec<Write>>,
 ) -> Result<(), NotStaged> {
-    let mut sender = ChunkSender::new(adapter.env(), token, first, chunks);
+    let mut sender = ChunkSender::new(adapter.committer(), cluster, token, first, chunks);
     while let Some(outcome) = sender.stage_next().await {
         match outcome.map_err(NotStaged::Error)? {
             // A later chunk may delete the other row: the commit decides.
@@ -658,8 +688,8 @@ impl Target for Tables {
 
     fn stage(&self, changes: Vec<TableChanges>) -> BoxFuture<'_, Result<(), TargetError>> {
         Box::pin(async move {
-            self.send_chunks(into_chunks(self.writes(changes).await?))
-                .await
+            let writes = self.divert(self.writes(changes).await?).await?;
+            self.send_chunks(into_chunks(writes)).await
         })
     }
 
@@ -687,11 +717,10 @@ impl Target for Tables {
         copied: Vec<TableId>,
     ) -> BoxFuture<'_, Result<(), TargetError>> {
         Box::pin(async move {
-            let mut writes = self.writes(changes).await?;
-            self.finish_pending(&mut writes).await?;
+            let (writes, streamed) = self.divide(changes).await?;
             let (loads, env) = (std::mem::take(&mut *self.loads.lock()), self.adapter.env());
             let (mut chunks, files) = (into_chunks(writes), Arc::clone(env.files()));
-            let loads = if loads.is_empty() {
+            let mut loads = if loads.is_empty() {
                 vec![]
             } else {
                 node::env::transfer::blocking(env, move || loads.finish(&files))
@@ -701,6 +730,14 @@ impl Target for Tables {
             let writes = chunks.pop_back().unwrap_or_default();
             self.send_chunks(chunks).await?;
             let mut known = self.known.lock().await;
+            if !streamed.is_empty() && Bug::PositionApartFromLoad.is_active() {
+                let early = Step {
+                    position: Some(position.clone()),
+                    ..Step::default()
+                };
+                self.send(&mut known, early).await?;
+            }
+            loads.extend(streamed);
             let step = Step {
                 position: Some(position),
                 tables: (!copied.is_empty())
@@ -714,6 +751,10 @@ impl Target for Tables {
             known.staged = None;
             Ok(())
         })
+    }
+
+    fn gathering(&self) -> Option<Gathering> {
+        self.streaming.gathering()
     }
 
     fn give_up<'a>(

@@ -28,6 +28,8 @@ pub struct NotificationHub {
 
 #[derive(Debug, Default)]
 struct Inboxes {
+    /// Present while there are listeners.
+    in_use: Option<node::env::InUse>,
     /// By session number.
     sessions: BTreeMap<u64, Arc<Inbox>>,
     /// By database and channel.
@@ -84,6 +86,11 @@ impl NotificationHub {
         let channels = boxes.listeners.entry(database).or_default();
         let listeners = channels.entry(channel.to_owned()).or_default();
         listeners.insert(session, inbox);
+    }
+
+    /// Has this node apply each entry at once, for as long as it has listeners.
+    pub fn keep_while_listening(&self, in_use: node::env::InUse) {
+        self.boxes.lock().in_use = Some(in_use);
     }
 
     /// Ends listening to one channel, or to all.
@@ -166,6 +173,7 @@ impl Inboxes {
             });
             !channels.is_empty()
         });
+        self.in_use.take_if(|_| self.listeners.is_empty());
     }
 }
 

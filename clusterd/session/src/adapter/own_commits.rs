@@ -35,6 +35,6 @@ impl Adapter {
             writes: vec![],
             staged: 0,
         };
-        self.committer.commit(txn).await
+        self.committer.commit(None, txn).await
     }
 }

@@ -200,6 +200,7 @@ impl ReadPoints {
         {
             return Ok(point.clone());
         }
+        self.env.group().note_use();
         let began = self.env.host().clock.now();
         let confirmed = self.env.read_index().await;
         confirmed.inspect_err(|_| self.outage.suspect())?;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 
-use connect::{Failure, FailureKind, TableId};
+use connect::{Failure, FailureKind, Run, TableId, gathering};
 use formats::{Decoded, Decoder, Registered};
 use host::{BoxFuture, Clock};
 use repr::{Datum, Feature, Level, PgTimestamp, Row};
@@ -81,6 +81,7 @@ pub(super) struct BatchCollector<'a> {
     tables: Vec<Follower<'a>>,
     position: Position,
     bytes: usize,
+    bytes_max: usize,
     stop: Option<Stop>,
     has_read: bool,
     messages: u64,
@@ -142,6 +143,7 @@ impl<'a> BatchCollector<'a> {
             tables: tables.collect::<Result<_, _>>()?,
             position,
             bytes: 0,
+            bytes_max: BATCH_BYTES,
             stop: None,
             has_read: false,
             messages: 0,
@@ -157,7 +159,26 @@ impl<'a> BatchCollector<'a> {
     }
 
     pub(super) fn has_room(&self) -> bool {
-        self.bytes < BATCH_BYTES && self.stop.is_none()
+        self.bytes < self.bytes_max && self.stop.is_none()
+    }
+
+    /// Reads on while the database wants the batch to [gather](gathering).
+    pub(super) async fn gather(&mut self, run: Run<'_>) {
+        let Run {
+            target,
+            status,
+            clock,
+        } = run;
+        self.bytes_max = gathering::batch_bytes(target, BATCH_BYTES);
+        while self.has_room()
+            && let until @ Some(_) = gathering::waits_until(target, status, &**clock, self.bytes)
+        {
+            tokio::select! {
+                biased;
+                () = gathering::ended(until, status, &**clock) => {}
+                () = self.step() => {}
+            }
+        }
     }
 
     /// Whether reading and decoding have been seen to work.
@@ -221,7 +242,7 @@ impl<'a> BatchCollector<'a> {
         if self.waiting.is_empty() {
             self.waiting = self.reader.next().await?;
         }
-        while let Some(item) = self.waiting.front().filter(|_| self.bytes < BATCH_BYTES) {
+        while let Some(item) = self.waiting.front().filter(|_| self.bytes < self.bytes_max) {
             self.check_skipped(item)?;
             let tables = self.tables.iter_mut();
             let tables = tables.zip(self.position.tables.values_mut());

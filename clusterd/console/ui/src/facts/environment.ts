@@ -89,6 +89,23 @@ export const slowLinks = query({
   columns: { node_id: number, peer_id: number, round_trip_seconds: number, remedy: text },
 });
 
+export const writeShares = query({
+  title: "Writes of each CLUSTER",
+  everyMs: 3000,
+  sql: `
+    SELECT coalesce(cluster, '') AS cluster, requests_per_second, bytes_per_second, log_share, apply_busy, wait_ms, waiting
+    FROM mz_internal.mz_cluster_write_statistics ORDER BY bytes_per_second DESC, 1`,
+  columns: {
+    cluster: text,
+    requests_per_second: number,
+    bytes_per_second: number,
+    log_share: maybeNumber,
+    apply_busy: number,
+    wait_ms: maybeNumber,
+    waiting: number,
+  },
+});
+
 export type Sample = RowOf<typeof samples>;
 export const samples = query({
   title: "The last hour",

@@ -8,6 +8,7 @@ scenario("each page opens by keyboard, fits 360 pixels, and shows SQL that runs"
   await tab.open("overview");
   await tab.sees(/quickstart node \d 1 r1 on node/, "CLUSTERs");
   await tab.sees(/\d ms/, "Round trips");
+  await tab.sees(/apply thread is [\d.]+ % busy.* quickstart /, "Writes");
   await tab.sees(/node 3 [\d.,]+ [MG]B/, "Memory");
   await tab.click("Dark theme");
   await tab.page.locator("html[data-theme=dark]").waitFor();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use repr::SqlError;
+use repr::{ClusterId, SqlError};
 use state::command::Check;
 use state::{Outcome, Txn};
 
@@ -17,18 +17,16 @@ const BACKOFF: Duration = Duration::from_millis(5);
 const ATTEMPTS_MAX: u32 = 200;
 /// Proving more updates would hold up the other tasks of the thread.
 const INLINE_UPDATES_MAX: usize = 256;
-/// How long a write waits for a flush that has fallen behind. It goes on after that, because the
-/// memory limit is the final guard.
-const STALL_MAX: Duration = Duration::from_secs(1);
 
-pub(super) async fn commit(committer: &Committer, mut txn: Txn) -> Result<Outcome> {
-    let env = &committer.env;
-    if is_stalled(env, &txn) {
-        Box::pin(wait_for_flush(env, &txn)).await;
-    }
+pub(super) async fn commit(
+    committer: &Committer,
+    cluster: Option<ClusterId>,
+    mut txn: Txn,
+) -> Result<Outcome> {
+    let env = committer.env();
     prove(env, &mut txn).await?;
-    match committer.commit_once(txn.clone()).await? {
-        Outcome::Stale { index } => Box::pin(retry(committer, txn, index)).await,
+    match committer.commit_once(cluster, txn.clone()).await? {
+        Outcome::Stale { index } => Box::pin(retry(committer, cluster, txn, index)).await,
         outcome => Ok(outcome),
     }
 }
@@ -49,15 +47,20 @@ async fn prove(env: &Env, txn: &mut Txn) -> Result<()> {
     host::block_in_place(|| state.prove(txn))?;
     for load in txn.loads_mut().collect::<Vec<_>>() {
         let parts = load.forest.parts().cloned().collect();
-        transfer::replicate(env, parts, &mut load.holders).await?;
+        transfer::replicate(env, load.shard, parts, &mut load.holders).await?;
     }
     Ok(())
 }
 
-async fn retry(committer: &Committer, mut txn: Txn, mut stale_at: u64) -> Result<Outcome> {
-    let (env, mut failure) = (&committer.env, SqlError::conflict());
+async fn retry(
+    committer: &Committer,
+    cluster: Option<ClusterId>,
+    mut txn: Txn,
+    mut stale_at: u64,
+) -> Result<Outcome> {
+    let (env, mut failure) = (committer.env(), SqlError::conflict());
     for attempt in 0..ATTEMPTS_MAX {
-        committer.metrics.stale.inc();
+        committer.0.metrics.stale.inc();
         let sent = async {
             if attempt > 0 {
                 env.host.clock.sleep(BACKOFF * attempt).await;
@@ -66,7 +69,7 @@ async fn retry(committer: &Committer, mut txn: Txn, mut stale_at: u64) -> Result
                 .await
                 .unwrap_or_else(|| Err(SqlError::conflict()))?;
             prove(env, &mut txn).await?;
-            committer.commit_once(txn.clone()).await
+            committer.commit_once(cluster, txn.clone()).await
         };
         match sent.await {
             Ok(Outcome::Stale { index }) => stale_at = index,
@@ -87,32 +90,9 @@ async fn retry(committer: &Committer, mut txn: Txn, mut stale_at: u64) -> Result
         writes: vec![],
         staged: 0,
     };
-    match committer.commit_once(barrier).await {
+    match committer.commit_once(cluster, barrier).await {
         Ok(Outcome::CatalogMoved) => Err(failure),
         Ok(outcome) => Ok(outcome),
         Err(_) => Err(crate::outcome::unknown_outcome_after(&failure.message)),
-    }
-}
-
-/// Whether a table has gathered another full tail while its last one is being flushed.
-fn is_stalled(env: &Env, txn: &Txn) -> bool {
-    let (state, bytes_max) = (
-        env.storage.view(),
-        env.files.config().tail_bytes.max(1 << 20),
-    );
-    let mut shards = txn
-        .writes
-        .iter()
-        .filter(|write| !write.truncate)
-        .filter_map(|write| state.shard(write.shard));
-    shards.any(|shard| shard.sealed_at().is_some() && shard.unsealed_bytes() > bytes_max)
-}
-
-async fn wait_for_flush(env: &Env, txn: &Txn) {
-    let mut applied = env.storage.watch_applied();
-    tokio::select! {
-        biased;
-        _ = applied.wait_for(|_| !is_stalled(env, txn)) => {}
-        () = env.host.clock.sleep(STALL_MAX) => {}
     }
 }

@@ -8,12 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::try_join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
 use host::{BoxFuture, Instant};
-use parts::{Part, Result};
+use parts::{Part, Result, Store};
 use protocol::Lane;
 use protocol::part_files::PartCall;
-use repr::{NodeId, SqlError, SqlState};
+use repr::{Feature, NodeId, ShardId, SqlError, SqlState};
 use state::command::Holders;
 use state::{NodeStatus, State};
 
@@ -25,48 +26,102 @@ const RETRY_AFTER: Duration = Duration::from_millis(200);
 const SYNCS_WITHIN: Duration = Duration::from_millis(500);
 /// If the writer's own link is the slow one, each substitute only takes a share of it.
 const SUBSTITUTES_MAX: u32 = 2;
+/// The copy of a part up to this size takes mostly round trips and syncs, so several run at once.
+const TINY_BYTES_MAX: u64 = 1 << 20;
+const TINY_AT_ONCE_MAX: usize = 8;
 
-/// Copies parts that this node has written until they are as durable as a log entry, and adds the
-/// copies to `holders`.
+/// Copies parts of a table that this node has written until they are as durable as a log entry, and
+/// adds the copies to `holders`.
 pub fn replicate<'a>(
     env: &'a Env,
+    shard: ShardId,
     parts: Vec<Arc<Part>>,
     holders: &'a mut Holders,
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
-        for part in parts {
-            let nodes = holders
-                .entry(part.id)
-                .or_insert_with(|| [env.node()].into());
-            let mut deadline = None;
-            while let Err(error) = replicate_once(env, &part, nodes).await {
-                let now = env.host.clock.now();
-                if error.kind().is_no_space() || now > *deadline.get_or_insert(now + env.patience())
-                {
-                    return Err(error);
-                }
-                env.host.clock.sleep(RETRY_AFTER).await;
+        let (mut deadline, mut copies_before) = (None, 0);
+        while let Err(error) = replicate_fully(env, shard, parts.clone(), holders, 0).await {
+            let (now, copies) = (
+                env.host.clock.now(),
+                holders.values().map(BTreeSet::len).sum(),
+            );
+            if std::mem::replace(&mut copies_before, copies) < copies {
+                deadline = None;
             }
+            if error.kind().is_no_space() || now > *deadline.get_or_insert(now + env.patience()) {
+                return Err(error);
+            }
+            env.host.clock.sleep(RETRY_AFTER).await;
         }
         Ok(())
     })
 }
 
-async fn replicate_once(env: &Env, part: &Arc<Part>, holders: &mut BTreeSet<NodeId>) -> Result<()> {
+/// The same in one attempt, and with at least this many copies.
+pub(crate) async fn replicate_fully(
+    env: &Env,
+    shard: ShardId,
+    parts: Vec<Arc<Part>>,
+    holders: &mut Holders,
+    copies_min: usize,
+) -> Result<()> {
+    let is_tiny = |part: &Arc<Part>| part.bytes <= TINY_BYTES_MAX;
+    let groups = parts.chunk_by(|a, b| is_tiny(a) && is_tiny(b));
+    for group in Vec::from_iter(groups.flat_map(|group| group.chunks(TINY_AT_ONCE_MAX))) {
+        for part in group {
+            holders
+                .entry(part.id)
+                .or_insert_with(|| [env.node()].into());
+        }
+        let of_group = holders.iter_mut().filter_map(|(id, nodes)| {
+            let part = group.iter().find(|part| part.id == *id)?;
+            Some(replicate_once(env, shard, part, nodes, copies_min))
+        });
+        try_join_all(Vec::from_iter(of_group)).await?;
+    }
+    Ok(())
+}
+
+/// The nodes that could get a copy, in the order in which they should have it later.
+fn ranked_nodes(env: &Env, state: &State, shard: ShardId, part: &Part) -> Vec<NodeId> {
+    let mut nodes = Vec::from_iter(state.members().active_core_nodes());
+    // A part ends somewhat before or after the configured size.
+    let is_small = part.bytes < env.files.sizes().part_bytes as u64 * 9 / 10;
+    if is_small && state.catalog().level.has(Feature::Homes) {
+        let order = env.home_order(state, shard);
+        nodes.sort_by_key(|node| {
+            order
+                .iter()
+                .position(|other| other == node)
+                .unwrap_or(usize::MAX)
+        });
+    } else {
+        let writers = state.writer_nodes(shard);
+        nodes.sort_by_key(|node| (writers.excludes(*node), part.id.hash_with(node.0)));
+    }
+    nodes
+}
+
+async fn replicate_once(
+    env: &Env,
+    shard: ShardId,
+    part: &Arc<Part>,
+    holders: &mut BTreeSet<NodeId>,
+    copies_min: usize,
+) -> Result<()> {
     let (copies, others) = {
         let state = env.storage.view();
         holders.retain(|node| state.members().counts_as_holder(*node));
-        let mut others = Vec::from_iter(state.members().active_core_nodes());
+        let mut others = ranked_nodes(env, &state, shard, part);
         others.retain(|node| *node != env.node() && !holders.contains(node));
         others.sort_by_cached_key(|node| {
             (
                 env.is_silent(*node),
                 state.full_nodes().contains_key(node),
                 env.copy_speeds.is_slow(*node, env.host.clock.now()),
-                part.id.hash_with(node.0),
             )
         });
-        (state.members().durable_copies(), others)
+        (state.members().durable_copies().max(copies_min), others)
     };
     // The environment survives the loss of every node but its only voter.
     if let Some(voter) = env

@@ -36,9 +36,16 @@ impl Writes {
         let Some(LoadState { holders, .. }) = &mut self.loads else {
             return Ok(());
         };
-        let loads = self.by_shard.values().flat_map(|writes| &writes.loads);
-        let parts = loads.flat_map(Forest::parts).cloned().collect();
-        replicate(env, parts, holders).await
+        for (shard, writes) in &self.by_shard {
+            let parts = writes
+                .loads
+                .iter()
+                .flat_map(Forest::parts)
+                .cloned()
+                .collect();
+            replicate(env, *shard, parts, holders).await?;
+        }
+        Ok(())
     }
 }
 

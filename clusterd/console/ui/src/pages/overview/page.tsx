@@ -7,6 +7,7 @@ import { Charts } from "./charts";
 import { Problems } from "./problems";
 import { NodesStorage } from "./storage";
 import { Clusters, Nodes, RoundTrips, Zones } from "./topology";
+import { Writes } from "./writes";
 
 export function OverviewPage() {
   const environment = {
@@ -34,6 +35,7 @@ export function OverviewPage() {
         <Clusters {...environment} />
         <RoundTrips {...environment} />
       </div>
+      <Writes />
       <Charts samples={environment.samples} />
     </Page>
   );
