@@ -104,7 +104,7 @@ enum Command {
     /// Events per processor second of the Nexmark queries, beside Feldera's engine.
     Nexmark(nexmark::Options),
     /// One replica on several nodes: capacity, speed, the division of work, latency, isolation and
-    /// resizing; a mesh of 16 nodes.
+    /// resizing. Large meshes: the cost of learners, of fast sources, and of idle CLUSTERs and views.
     Scale(scale::Options),
     /// Tables larger than memory: loads, reads, writes and a restart, beside PostgreSQL 15.
     Storage(storage::Options),

@@ -8,7 +8,7 @@ mod catch_up;
 mod latency;
 mod loopback;
 mod pgbench;
-mod testbed;
+pub mod testbed;
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! One replica on several nodes: what further processes bring, and what they cost.
+//! What further nodes bring, and what they cost: for one replica of several processes, for writes and
+//! sources in a large mesh, and at rest.
 //!
 //! Each part forms a mesh of its own on this machine. With more processes than cores, the figures
 //! show capacity and the division of work, not speed.
@@ -6,14 +7,24 @@
 mod builds;
 mod capacity;
 mod cluster;
+mod commits;
+mod comparison;
+mod fast_source;
+mod flood;
+mod idle;
+mod ingest;
+mod learners;
 mod nodes;
 mod reads;
 mod resize;
+mod testbed;
+mod usage;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use clap::{Args, ValueEnum};
+use clap::{Args, ValueEnum, value_parser};
 
 use crate::goals::Goals;
 use crate::measure::load_average;
@@ -32,7 +43,7 @@ pub struct Options {
     /// Multiplies the amounts of data and of samples.
     #[arg(long, default_value_t = 1.0)]
     size: f64,
-    /// Of `speed`; the median counts.
+    /// Of `speed`, and of the parts from `leader` on; the median counts.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
     /// Of each node in `capacity`.
@@ -41,11 +52,24 @@ pub struct Options {
     /// How long `isolation` loads the exchange lane.
     #[arg(long, default_value_t = 600)]
     isolation_seconds: u64,
+    /// The load of `leader` and `idle-clusters`. On a saturated machine commits share entries, which
+    /// hides their cost.
+    #[arg(long, default_value_t = 100, value_parser = value_parser!(u32).range(1..))]
+    commits_per_second: u32,
+    /// The election time-outs of the parts from `leader` on. A busy machine may need `dev`, which
+    /// also lowers the idle cost.
+    #[arg(long, default_value = "lan", value_parser = ["lan", "dev", "wan"])]
+    election: String,
 }
 
 impl Options {
     fn sized(&self, amount: usize) -> usize {
         (amount as f64 * self.size).ceil() as usize
+    }
+
+    /// The duration of a measurement. Less than a second would miss the nodes' periodic work.
+    fn duration(&self, full: Duration) -> Duration {
+        full.mul_f64(self.size).max(Duration::from_secs(1))
     }
 }
 
@@ -67,6 +91,22 @@ enum Part {
     Nodes,
     /// Elections and the reads of another CLUSTER, beside a loaded exchange lane.
     Isolation,
+    /// The bytes and the processor time of ENV's leader, with 11 unused learners and without.
+    Leader,
+    /// The processor time of an unused learner, against that of a follower.
+    Learner,
+    /// The bytes of a fast source in the log, and at nodes outside its CLUSTER.
+    FastSource,
+    /// Three fast sources on nine nodes, against one on three.
+    Sources,
+    /// Lookups and small writes beside another CLUSTER's source that runs as fast as it can.
+    Flood,
+    /// A commit beside 64 idle CLUSTERs, and beside one.
+    IdleClusters,
+    /// Creating a view, dropping one and an idle node, among 10,000 views and among 200.
+    IdleViews,
+    /// An idle node among twelve.
+    IdleNode,
 }
 
 pub async fn run(options: &Options) -> Result<()> {
@@ -92,6 +132,14 @@ pub async fn run(options: &Options) -> Result<()> {
             Part::Resize => resize::run(options, dir, goals).await,
             Part::Nodes => nodes::run(options, dir).await,
             Part::Isolation => reads::isolation(options, dir, goals).await,
+            Part::Leader => learners::leader(options, dir, goals).await,
+            Part::Learner => learners::learner(options, dir, goals).await,
+            Part::FastSource => ingest::fast_source(options, dir, goals).await,
+            Part::Sources => ingest::sources(options, dir, goals).await,
+            Part::Flood => flood::run(options, dir, goals).await,
+            Part::IdleClusters => idle::clusters(options, dir, goals).await,
+            Part::IdleViews => idle::views(options, dir, goals).await,
+            Part::IdleNode => idle::node(options, dir).await,
         };
         measured.with_context(|| format!("{part:?}"))?;
         println!("\nload average {}\n", load_average());

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::server::{Launch, Server, StartError, free_addr_of, http_post};
+use crate::server::{Launch, Server, StartError, free_addr_of, http_post, metric_sum};
 use crate::sql::{Sql, Target};
 
 use link::Link;
@@ -310,6 +310,12 @@ impl Mesh {
         self.ids.iter().position(|other| *other == id)
     }
 
+    /// The option of a CLUSTER that confines it to the nodes at these places.
+    pub fn placement(&self, places: impl IntoIterator<Item = usize>) -> String {
+        let ids = places.into_iter().map(|place| self.id(place).to_string());
+        format!("placement ({})", Vec::from_iter(ids).join(", "))
+    }
+
     pub fn node(&self, place: usize) -> &Server {
         &self.nodes[place]
     }
@@ -380,6 +386,30 @@ impl Mesh {
             }
         }
         Ok(())
+    }
+
+    /// Waits until ENV's group has so many voters, and returns their places.
+    ///
+    /// # Errors
+    /// If the first node does not say so within this time.
+    pub async fn wait_for_voters(
+        &self,
+        count: usize,
+        within: Duration,
+    ) -> Result<Vec<usize>, MeshError> {
+        let query = "select unnest(voters) from mz_internal.mz_groups where name = 'env'";
+        let places = |ids: &str| {
+            let ids = ids.split(' ').filter_map(|id| id.parse().ok());
+            Vec::from_iter(ids.filter_map(|id| self.place(id)))
+        };
+        let sql = self.sql(0).await?;
+        let ids = sql.wait_for(query, within, |ids| places(ids).len() == count);
+        let ids = ids.await.map_err(|error| MeshError::NotWhole {
+            place: 0,
+            waited: within,
+            reason: error.to_string(),
+        })?;
+        Ok(places(&ids))
     }
 
     /// Checks that the node at `place` sees a complete environment. The error names the missing
@@ -539,12 +569,7 @@ impl Mesh {
     /// One metric of a node, all label values added up; `None` when the node does not answer or has
     /// no such metric.
     pub fn metric(&self, place: usize, name: &str) -> Option<f64> {
-        let samples = self.nodes[place].metrics().ok()?;
-        let own = samples.iter().filter(|(series, _)| {
-            let rest = series.strip_prefix(name);
-            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('{'))
-        });
-        own.map(|(_, value)| *value).reduce(|a, b| a + b)
+        metric_sum(&self.nodes[place].metrics().ok()?, name)
     }
 
     /// The end of what each node printed, for a failure report.

@@ -464,6 +464,15 @@ impl Drop for Server {
     }
 }
 
+/// One metric among the samples of [`Server::metrics`], all label values added up.
+pub fn metric_sum(samples: &BTreeMap<String, f64>, name: &str) -> Option<f64> {
+    let own = samples.iter().filter(|(series, _)| {
+        let rest = series.strip_prefix(name);
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('{'))
+    });
+    own.map(|(_, value)| *value).reduce(|a, b| a + b)
+}
+
 /// Everything a process printed, and how many of its two pipes have ended.
 #[derive(Default)]
 struct Output {

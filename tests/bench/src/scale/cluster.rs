@@ -26,8 +26,8 @@ impl Cluster {
     pub async fn create(mesh: &Mesh, places: Range<usize>, workers: usize) -> Result<Cluster> {
         let processes = places.len();
         let name = format!("p{processes}_w{workers}");
-        let nodes = Vec::from_iter(places.map(|place| mesh.id(place).to_string())).join(", ");
-        let options = format!("processes {processes}, workers {workers}, placement ({nodes})");
+        let placement = mesh.placement(places);
+        let options = format!("processes {processes}, workers {workers}, {placement}");
         let sql = mesh.sql(0).await?;
         must(&sql, &format!("create cluster {name} ({options})")).await?;
         must(&sql, &format!("set cluster = {name}")).await?;

@@ -19,7 +19,7 @@ const LOOKUP_PAUSE: Duration = Duration::from_millis(1);
 const EXCHANGED_VIEW_MB: usize = 64;
 
 /// The microseconds of each lookup in `kvm` during `time`.
-async fn lookups(sql: &Sql, time: Duration) -> Result<Vec<f64>> {
+pub async fn lookups(sql: &Sql, time: Duration) -> Result<Vec<f64>> {
     must(sql, "select v from kvm where k = 1").await?;
     let lookup = sql
         .client()
