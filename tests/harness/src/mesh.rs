@@ -9,6 +9,7 @@
 
 pub mod link;
 pub mod namespaces;
+pub mod pool;
 pub mod relay;
 pub mod roles;
 pub mod syncs;
@@ -23,6 +24,7 @@ use crate::sql::{Sql, Target};
 
 use link::Link;
 use namespaces::{NamespaceError, Namespaces};
+use pool::PoolNode;
 use relay::Relay;
 use roles::Roles;
 use syncs::Syncs;
@@ -230,16 +232,23 @@ impl Mesh {
     /// # Errors
     /// If it does not end with success.
     pub fn command(&self, words: &[&str]) -> Result<String, MeshError> {
+        let printed = self.command_output(words)?;
+        Ok(printed.lines().next().unwrap_or_default().trim().to_owned())
+    }
+
+    /// Like [`Mesh::command`], but gives all that it printed.
+    ///
+    /// # Errors
+    /// If it does not end with success.
+    pub fn command_output(&self, words: &[&str]) -> Result<String, MeshError> {
         let failed = |reason: String| MeshError::Command {
             command: format!("{} {}", self.binary.display(), words.join(" ")),
             reason,
         };
         let output = Command::new(&self.binary).args(words).output();
         let output = output.map_err(|error| failed(error.to_string()))?;
-        let printed = String::from_utf8_lossy(&output.stdout);
-        let first = printed.lines().next().unwrap_or_default().trim();
         if output.status.success() {
-            Ok(first.to_owned())
+            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
         } else {
             Err(failed(String::from_utf8_lossy(&output.stderr).into_owned()))
         }
@@ -322,6 +331,19 @@ impl Mesh {
 
     pub fn node_mut(&mut self, place: usize) -> &mut Server {
         &mut self.nodes[place]
+    }
+
+    /// The pool nodes, as the first node knows them. The orchestrator must use its default directory.
+    ///
+    /// # Errors
+    /// If that node does not answer.
+    pub async fn pool_nodes(&self) -> Result<Vec<PoolNode>, MeshError> {
+        let dir = self.nodes[0].data_dir().with_file_name("clusterd-pool");
+        if !dir.exists() {
+            return Ok(Vec::new());
+        }
+        let nodes = pool::list(&self.sql(0).await?, &dir).await;
+        nodes.map_err(|reason| MeshError::Session { place: 0, reason })
     }
 
     /// Where SQL clients find each node.

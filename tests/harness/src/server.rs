@@ -422,14 +422,7 @@ impl Server {
 
     /// The samples of `/metrics`: name with labels, as printed, to value.
     pub fn metrics(&self) -> std::io::Result<BTreeMap<String, f64>> {
-        let (_, body) = self.http("/metrics")?;
-        let samples = body
-            .lines()
-            .filter(|l| !l.starts_with('#'))
-            .filter_map(|l| l.rsplit_once(' '));
-        Ok(samples
-            .filter_map(|(name, value)| Some((name.trim().to_owned(), value.parse().ok()?)))
-            .collect())
+        metrics_at(self.launch.http_addr)
     }
 
     /// Resident memory of the process in bytes.
@@ -462,6 +455,17 @@ impl Drop for Server {
     fn drop(&mut self) {
         self.kill9();
     }
+}
+
+pub(crate) fn metrics_at(http_addr: SocketAddr) -> std::io::Result<BTreeMap<String, f64>> {
+    let (_, body) = http_get(http_addr, "/metrics")?;
+    let samples = body
+        .lines()
+        .filter(|l| !l.starts_with('#'))
+        .filter_map(|l| l.rsplit_once(' '));
+    Ok(samples
+        .filter_map(|(name, value)| Some((name.trim().to_owned(), value.parse().ok()?)))
+        .collect())
 }
 
 /// One metric among the samples of [`Server::metrics`], all label values added up.
