@@ -4,8 +4,8 @@
 //! show. `kill9` kills the process under load, `flip` damages its files, `writeback` lets its disk
 //! fail, `random` compares its ways of answering; `mesh`, `failover` and `cancel` do the same to
 //! several nodes; `upgrade` brings them to another release while they serve; `migrations` alters a
-//! table beside their writers; `source` breaks them while they follow a PostgreSQL server. `run`
-//! tests a deployment that it did not start, and `check` and `plant` work on saved histories. What
+//! table beside their writers; `source` breaks them while they follow a PostgreSQL server, and
+//! `recovery` restores them meanwhile. `run` tests a deployment that it did not start, and `check` and `plant` work on saved histories. What
 //! this is not: a part of the server; it links none of it.
 //!
 //! `interleave` breaks nothing: it runs small transactions in every order of their steps.
@@ -35,10 +35,13 @@ mod interleave;
 mod kill9;
 mod mesh;
 mod migrations;
+mod offloading;
+mod outage;
 mod parts;
 mod random;
 mod release;
 mod source;
+mod topology;
 mod upgrade;
 mod workloads;
 #[cfg(target_os = "linux")]
@@ -98,6 +101,9 @@ enum Command {
     /// PostgreSQL is migrated at random below a source, views and a sink, while nodes fail: the
     /// sink's table must always have a state that the upstream had.
     Upstream(source::upstream::Options),
+    /// A backup is restored and a majority is lost while a fast source runs: its tables must be those
+    /// of one upstream transaction, and the source must go on.
+    Recovery(source::recovery::Options),
     /// Random queries: the view, the interpreter and PostgreSQL must agree.
     Random(random::Options),
     /// Small transactions in every order of their steps: each outcome must be that of a serial
@@ -149,6 +155,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Upgrade(options) => upgrade::run(&options).await,
         Command::Migrations(options) => migrations::run(&options).await,
         Command::Upstream(options) => source::upstream::run(&options).await,
+        Command::Recovery(options) => source::recovery::run(&options).await,
         Command::Sink(options) => source::sink::run(&options).await,
         Command::Source(options) => source::run(&options).await,
         Command::Random(options) => random::run(&options).await,

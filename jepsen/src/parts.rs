@@ -12,6 +12,7 @@ const WRITTEN: &str = "clusterd_part_written_bytes_total";
 const READ: &str = "clusterd_part_block_reads_total{source=\"disk\"}";
 const VIEW_READS: &str = "clusterd_view_block_reads_total";
 const RESUMED: &str = "clusterd_dataflows_resumed_total";
+const FLOOD_CACHE_BYTES: &str = "16MB";
 
 #[derive(Args)]
 pub struct Parts {
@@ -49,6 +50,17 @@ impl Parts {
             .env("CLUSTERD_TAIL_BYTES", &tail_bytes.to_string())
             .env("CLUSTERD_CACHE_BYTES", &(tail_bytes / 2).to_string())
             .env("CLUSTERD_EVERYWHERE_BYTES", "0")
+    }
+
+    /// The same for a node of a mesh that may follow a flood. A source looks up each key, and with a
+    /// tiny cache it would wait for another node at each random one. So the cache then holds its table.
+    pub fn launch_in_mesh(&self, launch: Launch, tail_bytes: usize, has_flood: bool) -> Launch {
+        let launch = self.launch(launch, tail_bytes);
+        if self.enabled && has_flood {
+            launch.env("CLUSTERD_CACHE_BYTES", FLOOD_CACHE_BYTES)
+        } else {
+            launch
+        }
     }
 
     /// Notes what a server has done with parts. Its counters end with its process.

@@ -1,5 +1,6 @@
 //! A bank goes from PostgreSQL through a source and a view into a table of a second PostgreSQL server,
-//! while nodes are killed, frozen and cut off, and that server crashes.
+//! while nodes are killed, frozen and cut off, and that server crashes. With zones, every third fault of
+//! a node hits its whole zone.
 //!
 //! At every read the table has the right total, no fewer transactions than before, and the rows that
 //! the view had at the time of the sink's progress. Meanwhile no read with `real_time_recency` may
@@ -9,7 +10,6 @@ mod relay;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
@@ -22,9 +22,11 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
-use tokio_postgres::Client;
 
-use super::{ANSWER_WITHIN, Fault, PACE, PATIENCE, Victim, catch_up, place_of, set_up, write};
+use super::bank::UpstreamBank;
+use super::testbed::Testbed;
+use super::{ANSWER_WITHIN, PACE, PATIENCE, Victim, node_of};
+use crate::outage::{Fault, Outage};
 use relay::Relay;
 
 /// The row -1 counts the transactions, and the last row changes its key now and then.
@@ -37,8 +39,6 @@ const COMPARED_PER_ROUND: usize = 50;
 
 #[derive(Args)]
 pub struct Options {
-    #[arg(long)]
-    binary: PathBuf,
     /// How many faults. The first five are one of each kind.
     #[arg(long, default_value_t = 100)]
     rounds: usize,
@@ -47,6 +47,8 @@ pub struct Options {
     only_late_transactions: bool,
     #[arg(long)]
     seed: Option<u64>,
+    #[command(flatten)]
+    testbed: Testbed,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +60,7 @@ enum SinkFault {
 }
 
 struct Bank {
-    upstream: Client,
+    upstream: UpstreamBank,
     target: Target,
     relay: Relay,
     is_over: Cell<bool>,
@@ -76,7 +78,7 @@ pub async fn run(options: &Options) -> Result<()> {
         options.rounds
     );
     let dir = tempfile::tempdir()?;
-    let mut mesh = Mesh::form(&options.binary, dir.path(), 3).await?;
+    let mut mesh = options.testbed.form(dir.path()).await?;
     let done = check(options, seed, &mut mesh).await;
     if done.is_err() {
         println!("the nodes printed (end):\n{}", mesh.output_ends());
@@ -85,22 +87,22 @@ pub async fn run(options: &Options) -> Result<()> {
 }
 
 async fn check(options: &Options, seed: u64, mesh: &mut Mesh) -> Result<()> {
-    let [first, mut second] =
-        block_in_place(|| ["", "-c synchronous_commit=on"].map(Postgres::start));
+    let testbed = &options.testbed;
+    let mut second = block_in_place(|| Postgres::start("-c synchronous_commit=on"));
     let bank = Bank {
-        upstream: first.client().await,
+        upstream: testbed.start_bank(mesh, seed).await?,
         target: second.target(),
         relay: Relay::start(second.port).await?,
         is_over: false.into(),
         seen: RefCell::default(),
         moves: 0.into(),
     };
-    set_up(&first, &bank.upstream, mesh).await?;
     let sql = mesh.sql(0).await?;
     sql.run(ACCOUNTS).await?;
     sql.run(&format!("create connection target to postgres (host '127.0.0.1', port {}, user 'postgres', database 'postgres')", bank.relay.port)).await?;
     sql.run("create sink s in cluster ingest from accounts into postgres connection target (table 'accounts') key (id) envelope upsert").await?;
-    let (writer, nodes) = (first.client().await, mesh.targets());
+    let _hangs = testbed.conditions.start(mesh)?;
+    let nodes = mesh.targets();
     let faults = async {
         let (mut rng, mut compared) = (StdRng::seed_from_u64(seed), 0);
         for round in 0..options.rounds {
@@ -110,19 +112,17 @@ async fn check(options: &Options, seed: u64, mesh: &mut Mesh) -> Result<()> {
                 choose(round, &mut rng)
             };
             println!("{}: {kind:?}", round + 1);
-            bank.survive(kind, mesh, &mut second).await?;
+            bank.survive(kind, round + 1, testbed, mesh, &mut second)
+                .await?;
             compared += bank.compare_history(&mesh.sql(0).await?).await?;
         }
         bank.is_over.set(true);
         Ok(compared)
     };
     let recent = try_join_all(nodes.iter().map(|node| bank.read_recent(node)));
-    let (written, reads, recent, compared) = tokio::try_join!(
-        write(&writer, seed, &bank.is_over),
-        bank.read_target(),
-        recent,
-        faults
-    )?;
+    let work = async { tokio::try_join!(bank.read_target(), recent, faults) };
+    let (reads, recent, compared) =
+        UpstreamBank::check_beside(Some(&bank.upstream), nodes.clone(), work).await?;
     let (sql, digest) = (mesh.sql(0).await?, format!("select {DIGEST} from accounts"));
     sql.run("set real_time_recency = on").await?;
     let (expected, target) = (sql.one(&digest).await?, bank.target.connect().await?);
@@ -135,9 +135,11 @@ async fn check(options: &Options, seed: u64, mesh: &mut Mesh) -> Result<()> {
         "a reader has never had an answer"
     );
     println!(
-        "PostgreSQL {}: {written} transactions, {reads} reads of the table, {compared} compared with the view, {recent:?} recent reads\nOK",
+        "PostgreSQL {}: {reads} reads of the table, {compared} compared with the view, {recent:?} recent reads",
         target.one("show server_version").await?
     );
+    testbed.check_coverage(mesh).await?;
+    println!("OK");
     Ok(())
 }
 
@@ -167,26 +169,35 @@ fn choose(round: usize, rng: &mut StdRng) -> SinkFault {
 }
 
 impl Bank {
-    async fn survive(&self, kind: SinkFault, mesh: &mut Mesh, target: &mut Postgres) -> Result<()> {
+    async fn survive(
+        &self,
+        kind: SinkFault,
+        round: usize,
+        testbed: &Testbed,
+        mesh: &mut Mesh,
+        target: &mut Postgres,
+    ) -> Result<()> {
         self.until_table_moves().await?;
+        testbed.prepare_fault(mesh).await?;
         if let Some((fault, victim)) = match kind {
             SinkFault::Node(fault, victim) => Some((fault, victim)),
             SinkFault::LateTransaction => Some((Fault::Freeze, Victim::SinkRunner)),
             SinkFault::TargetCrash => None,
         } {
-            let place = place_of(victim, mesh, &mesh.sql(0).await?).await?;
+            let id = node_of(victim, mesh, &mesh.sql(0).await?).await?;
+            let victims = testbed.victims(mesh, id, round).await?;
             let held = match kind {
                 SinkFault::LateTransaction => {
                     Some(timeout(PATIENCE, self.relay.hold_transaction()).await??)
                 }
                 SinkFault::Node(..) | SinkFault::TargetCrash => None,
             };
-            fault.begin(mesh, place)?;
+            let outage = Outage::begin(fault, &victims, mesh)?;
             self.until_table_moves().await?;
             drop(held);
             // The answer to a late transaction should be there when its runner wakes up.
             sleep(20 * PACE).await;
-            fault.end(mesh, place)?;
+            outage.end(mesh)?;
         } else {
             block_in_place(|| {
                 target.stop();
@@ -194,20 +205,12 @@ impl Bank {
             });
         }
         mesh.wait_whole(PATIENCE).await?;
-        catch_up(&self.upstream, &mesh.sql(0).await?).await?;
+        self.upstream.catch_up(&mesh.sql(0).await?).await?;
         self.until_table_moves().await
     }
 
-    async fn upstream_moves(&self) -> Result<i64> {
-        Ok(self
-            .upstream
-            .query_one("select max(id)::bigint from moves", &[])
-            .await?
-            .get(0))
-    }
-
     async fn until_table_moves(&self) -> Result<()> {
-        let moves = self.upstream_moves().await?;
+        let moves = self.upstream.moves().await?;
         let later = async {
             while self.moves.get() <= moves {
                 sleep(PACE).await;
@@ -286,7 +289,7 @@ impl Bank {
                 let sql = node.connect().await?;
                 sql.run("set real_time_recency = on").await?;
                 anyhow::Ok((
-                    self.upstream_moves().await?,
+                    self.upstream.moves().await?,
                     sql.one("select moves from balance").await?,
                 ))
             };

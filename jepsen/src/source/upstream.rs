@@ -22,7 +22,8 @@ use tokio::sync::Mutex;
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
-use super::{Fault, PACE, PATIENCE, Victim, place_of};
+use super::{PACE, PATIENCE, Victim, node_of};
+use crate::outage::{Fault, NodeSet, Outage};
 use migrations::{Kind, SCHEMA, Schema};
 
 /// The documented 10 s, and time for the comparison itself.
@@ -168,17 +169,17 @@ impl Bank {
             Victim::EnvLeader,
         ];
         let victim = victims[rng.random_range(0..victims.len())];
-        let fault = [Fault::Kill, Fault::Freeze, Fault::CutOff]
-            .get(rng.random_range(0..6))
-            .copied();
+        let fault = Fault::ALL.get(rng.random_range(0..6)).copied();
         let (is_first, together) = (rng.random_bool(0.3), rng.random_range(1..=3));
         println!(
             ", {together} in a transaction, {:?}",
             fault.map(|fault| (fault, victim))
         );
-        let place = place_of(victim, mesh, &mesh.sql(0).await?).await?;
+        let id = node_of(victim, mesh, &mesh.sql(0).await?).await?;
+        let victims = NodeSet::node(mesh, id).await?;
+        let mut outage = None;
         if let Some(fault) = fault.filter(|_| is_first) {
-            fault.begin(mesh, place)?;
+            outage = Some(Outage::begin(fault, &victims, mesh)?);
         }
         for kinds in kinds.chunks(together) {
             let statements = Vec::from_iter(kinds.iter().map(|kind| schema.migrate(*kind)));
@@ -190,12 +191,12 @@ impl Bank {
             sleep(Duration::from_millis(rng.random_range(0..600))).await;
         }
         if let Some(fault) = fault.filter(|_| !is_first) {
-            fault.begin(mesh, place)?;
+            outage = Some(Outage::begin(fault, &victims, mesh)?);
         }
         if let Err(error) = self.until_current().await {
             let statuses = "select name, status, error from mz_internal.mz_source_statuses union all select name, status, error from mz_internal.mz_sink_statuses";
             return Err(error.context(
-                mesh.sql((place + 1) % 3)
+                mesh.sql(victims.other_places[0])
                     .await?
                     .rows(statuses)
                     .await?
@@ -204,8 +205,8 @@ impl Bank {
         }
         // The table was right after the migrations, so they have been noticed.
         self.exempt_until.set(Instant::now());
-        if let Some(fault) = fault {
-            fault.end(mesh, place)?;
+        if let Some(outage) = outage {
+            outage.end(mesh)?;
         }
         mesh.wait_whole(PATIENCE).await?;
         Ok(())
