@@ -4,7 +4,7 @@
 //! comes, or at the end as one history. Between faults every node must answer again; at the end
 //! every node must show all that was acknowledged, and hold nothing for statements that have ended.
 
-mod conditions;
+pub mod conditions;
 mod nemesis;
 
 use std::path::{Path, PathBuf};
@@ -21,9 +21,12 @@ use rand::{RngExt, SeedableRng};
 use crate::endpoint::Endpoint;
 use crate::history;
 use crate::history::check::{Verdict, analyze};
+use crate::offloading::Offloading;
 use crate::parts::Parts;
 use crate::release::FeatureLevel;
 use crate::release::LevelOption;
+use crate::source::bank::UpstreamBank;
+use crate::topology::Topology;
 use crate::workloads::client::{Policy, Shared};
 use crate::workloads::sockets;
 use crate::workloads::{Workload, Workloads};
@@ -47,11 +50,11 @@ const TAIL_BYTES: usize = 4 << 10;
 pub struct Options {
     #[arg(long)]
     binary: PathBuf,
-    /// 3 if not given; with --processes, enough for replicas of one process more.
+    /// The number of core nodes. 3 if not given; with --processes, enough for replicas of one process more.
     #[arg(long)]
     nodes: Option<usize>,
     /// The views have two replicas of so many processes.
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["zones", "pool"])]
     processes: Option<usize>,
     /// The build that `upgrade` changes to, and from; a changed copy of the binary if not given.
     #[arg(long, requires = "processes")]
@@ -86,6 +89,9 @@ pub struct Options {
     workload: Vec<Workload>,
     #[command(flatten)]
     level: LevelOption,
+    /// The nodes also follow a PostgreSQL server, whose load alternates between trickles and floods.
+    #[arg(long)]
+    source: bool,
     /// Clients of each workload.
     #[arg(long, default_value_t = 3)]
     clients: usize,
@@ -104,6 +110,10 @@ pub struct Options {
     #[command(flatten)]
     parts: Parts,
     #[command(flatten)]
+    offloading: Offloading,
+    #[command(flatten)]
+    topology: Topology,
+    #[command(flatten)]
     conditions: Conditions,
 }
 
@@ -121,8 +131,10 @@ impl Options {
         }
         let all = Nemesis::value_variants().iter().copied();
         let is_added = |kind: &Nemesis| self.slow_faults && kind.is_slowness();
-        all.filter(|kind| kind.is_default(self.processes.is_some()) || is_added(kind))
-            .collect()
+        all.filter(|kind| {
+            kind.is_default(self.processes.is_some(), self.topology.has_zones()) || is_added(kind)
+        })
+        .collect()
     }
 
     /// Whether the run checks the progress of the nodes, for which it needs the tables of `bank`.
@@ -162,9 +174,10 @@ enum Network {
 }
 
 pub async fn run(options: &Options) -> Result<()> {
+    options.topology.validate(options.nodes(), options.source)?;
     ensure!(
-        options.nodes() >= 3,
-        "fewer than three nodes survive no fault"
+        !options.topology.has_pool() || options.network == Network::Loopback,
+        "pool nodes run only on loopback"
     );
     ensure!(
         options.nodes() >= processes::REPLICAS * options.processes.unwrap_or(1),
@@ -205,18 +218,27 @@ pub async fn run(options: &Options) -> Result<()> {
 
 async fn form(options: &Options, dir: &Path) -> Result<Mesh, MeshError> {
     let (binary, nodes) = (&options.binary, options.nodes());
-    let change = |launch| options.parts.launch(launch, TAIL_BYTES);
+    let change = || {
+        let locate = options.topology.launcher();
+        move |launch| {
+            locate(
+                options
+                    .parts
+                    .launch_in_mesh(launch, TAIL_BYTES, options.source),
+            )
+        }
+    };
     let is_slow =
         options.conditions.is_slow() || options.kinds().into_iter().any(Nemesis::is_slowness);
     let link = is_slow.then(conditions::ordinary_link).transpose()?;
     let on_loopback = async || match link {
-        Some(link) => Mesh::form_over(binary, dir, nodes, link, change).await,
-        None => Mesh::form_with(binary, dir, nodes, change).await,
+        Some(link) => Mesh::form_over(binary, dir, nodes, link, change()).await,
+        None => Mesh::form_with(binary, dir, nodes, change()).await,
     };
     let formed = match options.network {
         Network::Loopback => return on_loopback().await,
         Network::Namespaces | Network::TryNamespaces => {
-            Mesh::form_in_namespaces(binary, dir, nodes, link, change).await
+            Mesh::form_in_namespaces(binary, dir, nodes, link, change()).await
         }
     };
     match formed {
@@ -256,10 +278,14 @@ async fn clients_and_faults(
         .map(Endpoint::local)
         .collect::<Result<Vec<_>>>()?;
     workloads.set_up(&nodes).await?;
+    let bank = UpstreamBank::start_if(options.source, mesh, seed).await?;
+    options.topology.start_pool(mesh).await?;
     let shared = Shared::new(workloads.recorder(&nodes), nodes, Policy::OWN_NODES, level);
     let _hangs = options.conditions.start(mesh)?;
     let clients = workloads.start(&shared, options.clients);
-    let faults = faults(options, mesh, &shared, dir, &mut rng).await;
+    let targets = mesh.targets();
+    let faults = faults(options, mesh, &shared, bank.as_ref(), dir, &mut rng);
+    let faults = UpstreamBank::check_beside(bank.as_ref(), targets, faults).await;
     if faults.is_ok() && options.checks_progress() {
         workloads.wait_for_progress(&shared, PROGRESS_WITHIN).await;
     }
@@ -312,7 +338,9 @@ async fn final_checks(
     if options.peace {
         workloads.check_no_conflicts(shared);
     }
-    options.parts.check()
+    options.parts.check()?;
+    options.offloading.observe(mesh).await?;
+    options.offloading.check()
 }
 
 /// Faults one after the other.
@@ -320,6 +348,7 @@ async fn faults(
     options: &Options,
     mesh: &mut Mesh,
     shared: &Arc<Shared>,
+    bank: Option<&UpstreamBank>,
     dir: &Path,
     rng: &mut StdRng,
 ) -> Result<()> {
@@ -341,6 +370,7 @@ async fn faults(
         recover_max: Duration::from_millis(options.recover_ms_max)
             + options.conditions.allowance()?,
         conditions: options.conditions,
+        topology: options.topology,
         slow_time: Duration::from_secs(options.slow_seconds),
         pulses: 0,
         time_divisor: if options.brief { 4 } else { 1 },
@@ -371,7 +401,11 @@ async fn faults(
         };
         tokio::time::sleep(SETTLE / field.time_divisor).await;
         options.parts.observe_mesh(field.mesh);
+        if let Some(bank) = bank {
+            bank.catch_up(&field.mesh.sql(0).await?).await?;
+        }
         field.wait_recovered().await?;
+        options.offloading.observe(field.mesh).await?;
         let (name, since) = (format!("{nemesis:?}"), shared.history.now());
         let done = field.strike(nemesis).await;
         shared.history.fault(

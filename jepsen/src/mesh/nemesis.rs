@@ -6,6 +6,7 @@ pub mod processes;
 pub mod set_back;
 mod slowness;
 mod wipe;
+mod zones;
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -21,7 +22,9 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
 use super::conditions::{Conditions, Scope};
+use crate::outage::{Fault, NodeSet};
 use crate::release::{begin_stale, has_strict_serializable};
+use crate::topology::Topology;
 use crate::workloads::client::Shared;
 
 /// The CLUSTER that serves this view is the one whose leader is hit.
@@ -36,6 +39,8 @@ const ALONE_FOR: Duration = Duration::from_secs(1);
 const LEADERS_WITHIN: Duration = Duration::from_secs(20);
 /// How often one node may turn out to lead both ENV and the CLUSTER.
 const PARTINGS_MAX: usize = 10;
+/// A group has at most five voters and a part three copies, however many nodes there are.
+const MINORITY_MAX: usize = 2;
 /// One try of a statement that may have to be made again.
 const TRY_WITHIN: Duration = Duration::from_secs(5);
 
@@ -84,6 +89,12 @@ pub enum Nemesis {
     Resize,
     /// With --processes: all nodes change to another build, replica by replica.
     Upgrade,
+    /// With --zones: SIGKILL for all nodes of a zone, half of the time that of ENV's leader.
+    KillZone,
+    /// With --zones: SIGSTOP for them.
+    PauseZone,
+    /// With --zones: they are cut off from the other zones.
+    CutZone,
     /// The links of one node, one link, or one direction of it: a delay, and at random jitter, loss,
     /// reordering and limited bandwidth.
     SlowLink,
@@ -103,7 +114,7 @@ pub enum Nemesis {
 
 impl Nemesis {
     /// Whether it is among the faults of a run that names none.
-    pub fn is_default(self, has_processes: bool) -> bool {
+    pub fn is_default(self, has_processes: bool, has_zones: bool) -> bool {
         match self {
             Nemesis::KillEnv
             | Nemesis::KillCluster
@@ -124,6 +135,7 @@ impl Nemesis {
             | Nemesis::ClockCluster
             | Nemesis::ClockAny => !has_processes,
             Nemesis::Resize | Nemesis::Upgrade => has_processes,
+            Nemesis::KillZone | Nemesis::PauseZone | Nemesis::CutZone => has_zones,
             Nemesis::SlowLink
             | Nemesis::SlowNetwork
             | Nemesis::DelayJump
@@ -170,6 +182,7 @@ pub struct Field<'a> {
     /// Within this time nodes with a majority must answer again.
     pub recover_max: Duration,
     pub conditions: Conditions,
+    pub topology: Topology,
     /// The duration of a fault that slows down links or syncs.
     pub slow_time: Duration,
     pub pulses: u64,
@@ -217,6 +230,9 @@ impl Field<'_> {
             Nemesis::ClockAny => self.wrong_clock(any).await,
             Nemesis::Resize => self.resize(any).await,
             Nemesis::Upgrade => self.upgrade().await,
+            Nemesis::KillZone => self.lose_zone(Fault::Kill, [env, any]).await,
+            Nemesis::PauseZone => self.lose_zone(Fault::Freeze, [env, any]).await,
+            Nemesis::CutZone => self.lose_zone(Fault::CutOff, [env, any]).await,
             Nemesis::SlowLink => {
                 let scope = self.choose(&[Scope::Node, Scope::Link, Scope::OneWay]);
                 let place = self.choose(&[env, cluster, any]);
@@ -238,14 +254,14 @@ impl Field<'_> {
             processes::wait_hydrated(self.mesh, count).await?;
         }
         self.views_may_stall = false;
-        Ok(self.mesh.wait_whole(READY_WITHIN).await?)
+        self.topology.wait_whole(self.mesh, READY_WITHIN).await
     }
 
     /// How many nodes may fail together. Two could have a process of each replica.
     fn minority_size(&self) -> usize {
         match self.processes {
             Some(_) => 1,
-            None => (self.mesh.count() - 1) / 2,
+            None => MINORITY_MAX.min((self.mesh.count() - 1) / 2),
         }
     }
 
@@ -341,11 +357,9 @@ impl Field<'_> {
             side[0] = env;
         }
         let majority = self.others(&side);
-        for one in &side {
-            for other in &majority {
-                self.mesh.cut(*one, *other)?;
-            }
-        }
+        NodeSet::places(self.mesh, &side)
+            .await?
+            .cut_off(self.mesh)?;
         let cut = Instant::now();
         let went_on = self.go_on(&majority, cut).await?;
         let limit = self.recover_max + ALONE_FOR;
@@ -426,6 +440,12 @@ impl Field<'_> {
 
     async fn one_way(&mut self, place: usize) -> Result<String> {
         let deaf = self.rng.random_bool(0.5);
+        // A pool node would relay the messages.
+        let direction = if deaf { "in" } else { "out" };
+        for node in self.mesh.pool_nodes().await? {
+            let order = format!("cut peer={} direction={direction}", node.id);
+            self.mesh.order(place, &order)?;
+        }
         for other in self.others(&[place]) {
             if deaf {
                 self.mesh.cut_one_way(other, place)?
