@@ -10,6 +10,9 @@
 //! pgbench's transaction, a job queue and serial INSERTs. ENV's leader is replaced last, as the
 //! manual says. The guarantees of level 3 are tested at the end, and throughout an upgrade that
 //! begins there.
+//!
+//! With `--source` the nodes follow a flooded PostgreSQL server throughout. The source must go on after
+//! each step, and all nodes must end with the upstream rows.
 
 mod applications;
 
@@ -26,8 +29,10 @@ use tokio::task::block_in_place;
 use crate::failover::probe::Probes;
 use crate::failover::{Clients, report, set_up};
 use crate::migrations::{self, MigrationLoad};
+use crate::offloading::Offloading;
 use crate::parts::Parts;
 use crate::release::FeatureLevel;
+use crate::source::bank::UpstreamBank;
 use crate::workloads::Workload;
 use crate::workloads::entries::Entries;
 use applications::Applications;
@@ -44,6 +49,8 @@ const TAIL_BYTES: usize = 2 << 10;
 const WRITERS_WAIT_FROM: u32 = 2;
 /// The feature level from which ids increase, and write locks outlast a change of the leader.
 const LEVEL_3: u32 = 3;
+/// Runs differ by their timing, so one seed is enough for the source's load.
+const SOURCE_SEED: u64 = 0;
 /// The workloads that run once level 3 is in use.
 const AT_LEVEL_3: [Workload; 3] = [Workload::Locking, Workload::Ids, Workload::Migrations];
 
@@ -65,10 +72,15 @@ pub struct Options {
     /// pgbench: nodes of 0.3.0 lose their write locks when the leader changes.
     #[arg(long)]
     any_order: bool,
+    /// The nodes also follow a PostgreSQL server, whose load alternates between trickles and floods.
+    #[arg(long)]
+    source: bool,
     #[command(flatten)]
     clients: Clients,
     #[command(flatten)]
     parts: Parts,
+    #[command(flatten)]
+    offloading: Offloading,
 }
 
 impl Options {
@@ -131,7 +143,13 @@ pub async fn run(options: &Options) -> Result<()> {
     };
     let new = Release::new(&options.binary, None)?;
     let dir = tempfile::tempdir()?;
-    let as_old = |launch| old.launch(options.parts.launch(launch, TAIL_BYTES));
+    let as_old = |launch| {
+        old.launch(
+            options
+                .parts
+                .launch_in_mesh(launch, TAIL_BYTES, options.source),
+        )
+    };
     let mut mesh = Mesh::form_with(old.binary, dir.path(), options.nodes, as_old).await?;
     let done = upgrade(options, &mut mesh, &old, &new).await;
     if done.is_err() {
@@ -149,6 +167,23 @@ async fn upgrade(
 ) -> Result<()> {
     wait_for_level(mesh, old.level).await?;
     set_up(mesh).await?;
+    let bank = UpstreamBank::start_if(options.source, mesh, SOURCE_SEED).await?;
+    let nodes = mesh.targets();
+    let steps = replace_nodes(options, mesh, bank.as_ref(), old, new);
+    UpstreamBank::check_beside(bank.as_ref(), nodes, steps).await?;
+    options.parts.check()?;
+    options.offloading.check()?;
+    println!("OK: no statement failed, nothing was lost");
+    Ok(())
+}
+
+async fn replace_nodes(
+    options: &Options,
+    mesh: &mut Mesh,
+    bank: Option<&UpstreamBank>,
+    old: &Release<'_>,
+    new: &Release<'_>,
+) -> Result<()> {
     let entries = Arc::new(Entries::default());
     let chosen = options.workloads(old.level);
     println!("workloads beside the probes: {chosen:?}");
@@ -187,6 +222,9 @@ async fn upgrade(
         );
         running.finish().await?;
         check(mesh, &entries).await?;
+        if let Some(bank) = bank {
+            bank.catch_up(&mesh.sql(place).await?).await?;
+        }
         options.parts.observe_mesh(mesh);
         anyhow::Ok(())
     };
@@ -209,14 +247,16 @@ async fn upgrade(
             .await
             .context("after the upgrade")?;
     }
+    if let Some(bank) = bank {
+        bank.follow_a_cycle(&mesh.sql(0).await?).await?;
+    }
+    options.offloading.observe(mesh).await?;
     if old.newest < new.level {
         stop(mesh, 0)?;
         is_refused(mesh, 0, old)?;
         start(mesh, 0, new).await?;
         check(mesh, &entries).await?;
     }
-    options.parts.check()?;
-    println!("OK: no statement failed, nothing was lost");
     Ok(())
 }
 
