@@ -14,8 +14,11 @@
 //! After both starts every row that was acknowledged or read must be there once and complete, and
 //! one of unknown outcome once or not at all. A run in which no start has served a row that the
 //! disk did not have shows nothing, and fails.
+//!
+//! With `--nodes`, [several nodes](mesh) share the disk.
 
 mod disk;
+mod mesh;
 mod rows;
 
 use std::collections::BTreeSet;
@@ -28,7 +31,10 @@ use harness::{Launch, Server, files};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use crate::mesh::conditions::Conditions;
+use crate::offloading::Offloading;
 use crate::parts::Parts;
+use crate::topology::Topology;
 use disk::Disk;
 use rows::Rows;
 
@@ -58,6 +64,12 @@ pub struct Options {
     binary: PathBuf,
     #[arg(long, default_value_t = 3)]
     rounds: usize,
+    /// The number of core nodes: one, or at least three.
+    #[arg(long, default_value_t = 1)]
+    nodes: usize,
+    /// The nodes also follow a PostgreSQL server, whose load alternates between trickles and floods.
+    #[arg(long)]
+    source: bool,
     /// Where the machine does not permit mounts or loop devices, say so and end with status 0.
     #[arg(long)]
     where_permitted: bool,
@@ -65,21 +77,42 @@ pub struct Options {
     seed: Option<u64>,
     #[command(flatten)]
     parts: Parts,
+    #[command(flatten)]
+    offloading: Offloading,
+    #[command(flatten)]
+    topology: Topology,
+    #[command(flatten)]
+    conditions: Conditions,
+}
+
+impl Options {
+    /// Whether any option asks for several nodes.
+    fn is_mesh(&self) -> bool {
+        self.nodes != 1
+            || self.source
+            || self.offloading.is_required
+            || self.topology.has_zones()
+            || self.topology.has_pool()
+            || self.conditions.is_slow()
+    }
 }
 
 pub async fn run(options: &Options) -> Result<()> {
+    if options.is_mesh() {
+        options.topology.validate(options.nodes, options.source)?;
+    }
     let seed = options.seed.unwrap_or_else(rand::random);
     println!(
         "jepsen writeback: {} rounds, seed {seed} (replay with --seed {seed}; sizes and moments follow it, the interleaving does not)",
         options.rounds
     );
     let on_own_thread = || {
-        let runtime = tokio::runtime::Builder::new_current_thread()
+        let runtime = tokio::runtime::Builder::new_multi_thread()
             .enable_all()
             .build()?;
         runtime.block_on(check(options, seed))
     };
-    // The disk is there for one thread and what it starts.
+    // The disk is there for one thread and what it starts. The runtime's workers use no files.
     let result = tokio::task::block_in_place(|| {
         std::thread::scope(|scope| scope.spawn(on_own_thread).join())
     });
@@ -93,7 +126,7 @@ async fn check(options: &Options, seed: u64) -> Result<()> {
     } else {
         DISK_BYTES
     };
-    let disk = match Disk::make(disk_bytes) {
+    let disk = match Disk::make(disk_bytes * options.nodes as u64) {
         Err(why) if options.where_permitted => {
             let line = "!".repeat(100);
             println!(
@@ -103,6 +136,9 @@ async fn check(options: &Options, seed: u64) -> Result<()> {
         }
         made => made.context("no disk that can fail; this needs root and loop devices")?,
     };
+    if options.is_mesh() {
+        return mesh::check(options, seed, &disk).await;
+    }
     let mut rng = StdRng::seed_from_u64(seed);
     let launch = Launch::new(&options.binary, disk.path().join("data")).wrapper(&END_WITH_THIS);
     let server = options.parts.launch(launch, TAIL_BYTES).start()?;

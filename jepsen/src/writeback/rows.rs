@@ -42,6 +42,8 @@ pub struct Rows {
     /// How many times the sessions have begun to write.
     begun: usize,
     sent: BTreeMap<String, Sent>,
+    /// Whether a node may reject writes with 57P03, because it has lost the other nodes.
+    may_reject: bool,
 }
 
 impl Rows {
@@ -50,6 +52,14 @@ impl Rows {
             rng: StdRng::seed_from_u64(seed),
             begun: 0,
             sent: BTreeMap::new(),
+            may_reject: false,
+        }
+    }
+
+    pub fn in_mesh(seed: u64) -> Rows {
+        Rows {
+            may_reject: true,
+            ..Rows::new(seed)
         }
     }
 
@@ -59,7 +69,7 @@ impl Rows {
         let sessions: Vec<_> = (0..SESSIONS)
             .map(|session| {
                 let prefix = format!("{}.{session}", self.begun);
-                session_writes(target, prefix, rows_max, self.rng.random())
+                session_writes(target, prefix, rows_max, self.may_reject, self.rng.random())
             })
             .collect();
         for sent in try_join_all(sessions).await? {
@@ -140,6 +150,7 @@ async fn session_writes(
     target: &Target,
     prefix: String,
     rows_max: usize,
+    may_reject: bool,
     seed: u64,
 ) -> Result<Vec<(String, Sent)>> {
     let mut rng = StdRng::seed_from_u64(seed);
@@ -155,6 +166,8 @@ async fn session_writes(
         let known = match sql.run(&insert).await {
             Ok(()) => Known::Kept,
             Err(error) if is_unknown(&sqlstate(&error)) => Known::Unknown,
+            // The row is not recorded, so it must never appear.
+            Err(error) if may_reject && sqlstate(&error) == "57P03" => break,
             Err(error) => bail!("a write failed with {}", error_text(&error)),
         };
         let body_bytes = body.len();
