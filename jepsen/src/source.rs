@@ -64,7 +64,7 @@ pub async fn run(options: &Options) -> Result<()> {
         options.rounds
     );
     let dir = tempfile::tempdir()?;
-    let mut mesh = options.testbed.form(dir.path()).await?;
+    let mut mesh = options.testbed.form(dir.path(), options.rounds).await?;
     let done = check(options, seed, &mut mesh).await;
     if done.is_err() {
         println!("the nodes printed (end):\n{}", mesh.output_ends());

@@ -1,8 +1,10 @@
 //! Slow links and slow syncs that last for a whole run, beside the other faults.
 
+use std::path::Path;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum, value_parser};
+use harness::Launch;
 use harness::mesh::link::Link;
 use harness::mesh::{Mesh, MeshError};
 use tokio::task::JoinSet;
@@ -90,6 +92,21 @@ impl Conditions {
     pub fn allowance(&self) -> Result<Duration, MeshError> {
         let wait = self.link()?.round_trip_max() + Duration::from_millis(self.sync_delay_ms);
         Ok(allowance(wait) + Duration::from_millis(self.sync_hang_ms))
+    }
+
+    /// Forms a mesh on loopback that [`Conditions::start`] can slow down.
+    pub async fn form(
+        &self,
+        binary: &Path,
+        dir: &Path,
+        count: usize,
+        change: impl Fn(Launch) -> Launch,
+    ) -> Result<Mesh, MeshError> {
+        if self.is_slow() {
+            Mesh::form_over(binary, dir, count, ordinary_link()?, change).await
+        } else {
+            Mesh::form_with(binary, dir, count, change).await
+        }
     }
 
     /// Slows the mesh down. Syncs hang from time to time until the result is dropped.

@@ -23,6 +23,7 @@ use tokio::task::block_in_place;
 use super::PATIENCE;
 use super::bank::UpstreamBank;
 use super::testbed::TAIL_BYTES;
+use crate::offloading::Offloading;
 use crate::outage::{Fault, NodeSet, Outage};
 use crate::parts::Parts;
 
@@ -38,6 +39,9 @@ pub struct Options {
     seed: Option<u64>,
     #[command(flatten)]
     parts: Parts,
+    /// Three nodes have no learner, so the counters are only printed.
+    #[arg(skip)]
+    offloading: Offloading,
 }
 
 pub async fn run(options: &Options) -> Result<()> {
@@ -59,6 +63,7 @@ pub async fn run(options: &Options) -> Result<()> {
         }
     }
     options.parts.check()?;
+    options.offloading.check()?;
     println!("OK");
     Ok(())
 }
@@ -88,6 +93,7 @@ async fn round(
 
         bank.wait_for_flood(rng).await;
         options.parts.observe_mesh(mesh);
+        options.offloading.observe(mesh).await?;
         let shown = lose_majority(mesh, survivor).await?;
         let outcome = check_and_resume(&bank, &mesh.sql(survivor).await?, shown).await;
         println!(

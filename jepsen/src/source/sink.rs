@@ -78,7 +78,7 @@ pub async fn run(options: &Options) -> Result<()> {
         options.rounds
     );
     let dir = tempfile::tempdir()?;
-    let mut mesh = options.testbed.form(dir.path()).await?;
+    let mut mesh = options.testbed.form(dir.path(), options.rounds).await?;
     let done = check(options, seed, &mut mesh).await;
     if done.is_err() {
         println!("the nodes printed (end):\n{}", mesh.output_ends());
@@ -186,6 +186,7 @@ impl Bank {
         } {
             let id = node_of(victim, mesh, &mesh.sql(0).await?).await?;
             let victims = testbed.victims(mesh, id, round).await?;
+            println!("   at {victims}");
             let held = match kind {
                 SinkFault::LateTransaction => {
                     Some(timeout(PATIENCE, self.relay.hold_transaction()).await??)

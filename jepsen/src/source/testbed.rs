@@ -2,13 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Args;
 use harness::mesh::Mesh;
 
 use super::PATIENCE;
 use super::bank::UpstreamBank;
-use crate::mesh::conditions::{Conditions, ordinary_link};
+use crate::mesh::conditions::Conditions;
 use crate::offloading::Offloading;
 use crate::outage::NodeSet;
 use crate::parts::Parts;
@@ -16,6 +16,7 @@ use crate::topology::Topology;
 
 /// With `--parts`. A flood writes more than this in a second, and a trickle far less.
 pub const TAIL_BYTES: usize = 128 << 10;
+const ROUNDS_PER_LOST_ZONE: usize = 3;
 
 #[derive(Args)]
 pub struct Testbed {
@@ -38,15 +39,17 @@ pub struct Testbed {
 }
 
 impl Testbed {
-    pub async fn form(&self, dir: &Path) -> Result<Mesh> {
+    /// Forms the mesh for a run of so many rounds.
+    pub async fn form(&self, dir: &Path, rounds: usize) -> Result<Mesh> {
+        ensure!(
+            rounds >= ROUNDS_PER_LOST_ZONE || !self.topology.has_zones(),
+            "so few rounds would lose no zone"
+        );
         self.topology.validate(self.nodes, true)?;
         let locate = self.topology.launcher();
         let change = |launch| locate(self.parts.launch_in_mesh(launch, TAIL_BYTES, self.flood));
-        Ok(if self.conditions.is_slow() {
-            Mesh::form_over(&self.binary, dir, self.nodes, ordinary_link()?, change).await?
-        } else {
-            Mesh::form_with(&self.binary, dir, self.nodes, change).await?
-        })
+        let formed = self.conditions.form(&self.binary, dir, self.nodes, change);
+        Ok(formed.await?)
     }
 
     pub async fn start_bank(&self, mesh: &Mesh, seed: u64) -> Result<UpstreamBank> {
@@ -65,7 +68,7 @@ impl Testbed {
     /// The nodes that the fault of this round hits. With zones, every third round hits the whole
     /// zone of the node `id`.
     pub async fn victims(&self, mesh: &Mesh, id: u64, round: usize) -> Result<NodeSet> {
-        if self.topology.has_zones() && round.is_multiple_of(3) {
+        if self.topology.has_zones() && round.is_multiple_of(ROUNDS_PER_LOST_ZONE) {
             NodeSet::zone_of(mesh, self.topology, id).await
         } else {
             NodeSet::node(mesh, id).await

@@ -22,7 +22,6 @@ use rand::{RngExt, SeedableRng};
 use super::disk::Disk;
 use super::rows::{self, Rows};
 use super::{END_WITH_THIS, END_WITHIN, LOAD_MS, Options, ROWS, SYNC_FAILED, TAIL_BYTES};
-use crate::mesh::conditions::ordinary_link;
 use crate::outage::{Fault, NodeSet, Outage};
 use crate::source::bank::UpstreamBank;
 
@@ -36,11 +35,9 @@ pub async fn check(options: &Options, seed: u64, disk: &Disk) -> Result<()> {
         let launch = launch.wrapper(&END_WITH_THIS);
         locate((options.parts).launch_in_mesh(launch, TAIL_BYTES, options.source))
     };
-    let mesh = if options.conditions.is_slow() {
-        Mesh::form_over(binary, &dir, options.nodes, ordinary_link()?, change).await?
-    } else {
-        Mesh::form_with(binary, &dir, options.nodes, change).await?
-    };
+    let mesh = (options.conditions)
+        .form(binary, &dir, options.nodes, change)
+        .await?;
     let mut rng = StdRng::seed_from_u64(seed);
     let mut check = MeshCheck {
         options,

@@ -1,4 +1,4 @@
-//! What further nodes bring, and what they cost: for one replica of several processes, for writes and
+//! The gain and the cost of further nodes: for one replica of several processes, for writes and
 //! sources in a large mesh, and at rest.
 //!
 //! Each part forms a mesh of its own on this machine. With more processes than cores, the figures
