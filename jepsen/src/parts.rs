@@ -12,6 +12,9 @@ const WRITTEN: &str = "clusterd_part_written_bytes_total";
 const READ: &str = "clusterd_part_block_reads_total{source=\"disk\"}";
 const VIEW_READS: &str = "clusterd_view_block_reads_total";
 const RESUMED: &str = "clusterd_dataflows_resumed_total";
+/// A flood writes more than this in a second, and a trickle far less. With a much smaller tail, each
+/// commit of a source would be a load for its size alone.
+pub const SOURCE_TAIL_BYTES: usize = 128 << 10;
 const FLOOD_CACHE_BYTES: &str = "16MB";
 
 #[derive(Args)]
@@ -52,15 +55,15 @@ impl Parts {
             .env("CLUSTERD_EVERYWHERE_BYTES", "0")
     }
 
-    /// The same for a node of a mesh that may follow a flood. A source looks up each key, and with a
-    /// tiny cache it would wait for another node at each random one. So the cache then holds its table.
+    /// The same for a node of a mesh that may follow a flood. The tail then has at least
+    /// [`SOURCE_TAIL_BYTES`], and the cache holds the flooded table: a source looks up each key, and
+    /// with a tiny cache it would wait for another node at each random one.
     pub fn launch_in_mesh(&self, launch: Launch, tail_bytes: usize, has_flood: bool) -> Launch {
-        let launch = self.launch(launch, tail_bytes);
-        if self.enabled && has_flood {
-            launch.env("CLUSTERD_CACHE_BYTES", FLOOD_CACHE_BYTES)
-        } else {
-            launch
+        if !(self.enabled && has_flood) {
+            return self.launch(launch, tail_bytes);
         }
+        let launch = self.launch(launch, tail_bytes.max(SOURCE_TAIL_BYTES));
+        launch.env("CLUSTERD_CACHE_BYTES", FLOOD_CACHE_BYTES)
     }
 
     /// Notes what a server has done with parts. Its counters end with its process.

@@ -22,10 +22,9 @@ use tokio::task::block_in_place;
 
 use super::PATIENCE;
 use super::bank::UpstreamBank;
-use super::testbed::TAIL_BYTES;
 use crate::offloading::Offloading;
 use crate::outage::{Fault, NodeSet, Outage};
-use crate::parts::Parts;
+use crate::parts::{Parts, SOURCE_TAIL_BYTES};
 
 const NODES: usize = 3;
 
@@ -54,7 +53,7 @@ pub async fn run(options: &Options) -> Result<()> {
     let mut rng = StdRng::seed_from_u64(seed);
     for number in 1..=options.rounds {
         let dir = tempfile::tempdir()?;
-        let change = |launch| options.parts.launch(launch, TAIL_BYTES);
+        let change = |launch| options.parts.launch(launch, SOURCE_TAIL_BYTES);
         let mut mesh = Mesh::form_with(&options.binary, dir.path(), NODES, change).await?;
         if let Err(error) = round(options, number, dir.path(), &mut mesh, &mut rng).await {
             println!("the nodes printed (end):\n{}", mesh.output_ends());
@@ -122,7 +121,7 @@ fn restore(
         mesh.command(&["backup", "--sql-addr", &address, destination, &backup])?;
         mesh.command(&["restore", &backup, "--data-dir", &data])?;
         let launch = Launch::new(&options.binary, &data);
-        Ok(options.parts.launch(launch, TAIL_BYTES).start()?)
+        Ok(options.parts.launch(launch, SOURCE_TAIL_BYTES).start()?)
     })
 }
 

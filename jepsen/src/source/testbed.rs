@@ -11,11 +11,9 @@ use super::bank::UpstreamBank;
 use crate::mesh::conditions::Conditions;
 use crate::offloading::Offloading;
 use crate::outage::NodeSet;
-use crate::parts::Parts;
+use crate::parts::{Parts, SOURCE_TAIL_BYTES};
 use crate::topology::Topology;
 
-/// With `--parts`. A flood writes more than this in a second, and a trickle far less.
-pub const TAIL_BYTES: usize = 128 << 10;
 const ROUNDS_PER_LOST_ZONE: usize = 3;
 
 #[derive(Args)]
@@ -47,7 +45,12 @@ impl Testbed {
         );
         self.topology.validate(self.nodes, true)?;
         let locate = self.topology.launcher();
-        let change = |launch| locate(self.parts.launch_in_mesh(launch, TAIL_BYTES, self.flood));
+        let change = |launch| {
+            locate(
+                self.parts
+                    .launch_in_mesh(launch, SOURCE_TAIL_BYTES, self.flood),
+            )
+        };
         let formed = self.conditions.form(&self.binary, dir, self.nodes, change);
         Ok(formed.await?)
     }
