@@ -182,10 +182,13 @@ fn drop_unread(
     catalog: &Catalog,
     is_chosen: &dyn Fn(GlobalId, &Index) -> bool,
 ) -> Result<Vec<CatalogOp>> {
-    let mut unread = Vec::from_iter(catalog.items.maintained().filter(|item| {
+    let mut unread = Vec::from_iter(catalog.items.indexes().filter(|item| {
         as_index(item).is_some_and(|of| !of.plan.shards.is_empty() && is_chosen(item.id, of))
     }));
     for (_, plan) in catalog.dataflows() {
+        if unread.is_empty() {
+            break;
+        }
         let mut tables = unread.iter().flat_map(|index| index.input_shards());
         if tables.any(|shard| plan.shards.contains(&shard))
             && !Bug::ImportedIndexLosesArrangement.is_active()

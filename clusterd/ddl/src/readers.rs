@@ -153,11 +153,7 @@ pub(super) fn importing<'a>(
     arrangements: &BTreeSet<GlobalId>,
 ) -> Result<Vec<&'a Arc<Item>>> {
     let mut found = vec![];
-    for item in catalog
-        .items
-        .maintained()
-        .filter(|_| !arrangements.is_empty())
-    {
+    for item in possible_importers(catalog, arrangements) {
         let Some(plan) = item.plan() else { continue };
         let dataflow = dataflow_of(plan)?;
         if dataflow.indexes.keys().any(|id| arrangements.contains(id)) {
@@ -165,4 +161,27 @@ pub(super) fn importing<'a>(
         }
     }
     Ok(found)
+}
+
+/// A dataflow imports only arrangements of relations that its object depends on, so the plans of all
+/// other objects need not be decoded.
+fn possible_importers<'a>(
+    catalog: &'a Catalog,
+    arrangements: &BTreeSet<GlobalId>,
+) -> Vec<&'a Arc<Item>> {
+    // An object does not depend on the relations that the policies of its inputs read.
+    if catalog.properties.has_security() && !arrangements.is_empty() {
+        return catalog.items.maintained().collect();
+    }
+    let items = arrangements.iter().filter_map(|id| catalog.item(*id));
+    let relations = items.filter_map(|item| match &item.kind {
+        ItemKind::Index(index) => Some(index.on),
+        ItemKind::MaterializedView(_) => Some(item.id),
+        ItemKind::Table(_)
+        | ItemKind::View(_)
+        | ItemKind::Source(_)
+        | ItemKind::Sink(_)
+        | ItemKind::Sequence(_) => None,
+    });
+    catalog.with_dependents(relations.collect())
 }

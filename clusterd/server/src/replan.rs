@@ -13,7 +13,7 @@
 
 use catalog::replan::{BY_STATEMENT, NextPlan};
 use catalog::session::Session;
-use catalog::{Catalog, Item, Plan};
+use catalog::{Catalog, Item, Items, Plan};
 use ddl::arrangement::{ArrangementPolicy, drop_unused};
 use ddl::{computed_index, planned_now};
 use host::Instant;
@@ -79,8 +79,8 @@ struct Leader {
 struct ReplanProgress {
     /// The catalog version that was examined last, and its feature level.
     catalog: Option<(u64, Level)>,
-    /// The hash of each plan, and the level at which it was examined.
-    plans: BTreeMap<GlobalId, (u64, Level)>,
+    /// The items whose plans have been examined, and the level at which that was done.
+    examined: (Items, Level),
     /// New dataflows under construction.
     builds: BTreeMap<GlobalId, Build>,
     /// The catalog version, and the number of replaced dataflows, when all of those were still
@@ -404,10 +404,16 @@ impl ReplanProgress {
         let catalog = state.catalog();
         let replans = &catalog.replans;
         let mut found = BTreeMap::new();
-        let plans = catalog.items.maintained();
-        for (item, plan) in plans.filter_map(|item| Some((item, item.plan()?))) {
-            let now = (plan.hash, catalog.level);
-            let is_new = self.plans.insert(item.id, now) != Some(now);
+        let now = (catalog.items.clone(), catalog.level);
+        let (mut before, level) = std::mem::replace(&mut self.examined, now);
+        if level != catalog.level {
+            before = Items::default();
+        }
+        let changed = catalog.items.changed_since(&before);
+        let changed = changed.filter_map(|id| catalog.item(id));
+        for (item, plan) in changed.filter_map(|item| Some((item, item.plan()?))) {
+            let old = before.get(&item.id).and_then(|old| old.plan());
+            let is_new = old.is_none_or(|old| old.hash != plan.hash);
             if !is_new || replans.wanted.contains_key(&item.id) {
                 continue;
             }

@@ -4,8 +4,9 @@
 //! that its time does not grow with the catalog, lookups here visit only what they are about.
 
 use super::{Item, ItemKind};
+use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
-use repr::{GlobalId, ShardId};
+use repr::{ClusterId, GlobalId, ShardId};
 use std::ops::Index;
 use std::sync::Arc;
 
@@ -17,6 +18,15 @@ pub struct Items {
     dependents: OrdSet<(GlobalId, GlobalId)>,
     /// The items with a dataflow.
     maintained: OrdSet<GlobalId>,
+    /// The same items, by their CLUSTERs.
+    maintained_by_cluster: OrdSet<(ClusterId, GlobalId)>,
+    /// The same items, by their CLUSTERs and the shards that they read.
+    shard_readers: OrdSet<((ClusterId, ShardId), GlobalId)>,
+    indexes: OrdSet<GlobalId>,
+    /// The pairs of `dependents` in which the dependent is an index.
+    dependent_indexes: OrdSet<(GlobalId, GlobalId)>,
+    /// The pairs of `dependents` in which the dependent is a sink.
+    dependent_sinks: OrdSet<(GlobalId, GlobalId)>,
     sources: OrdSet<GlobalId>,
     /// Pairs of a relation and a sink that had it before its last SET FROM.
     former_sinks: OrdSet<(GlobalId, GlobalId)>,
@@ -52,21 +62,72 @@ impl Items {
 
     /// Items that directly depend on this one, in id order.
     pub fn dependents_of(&self, id: GlobalId) -> impl Iterator<Item = &Arc<Item>> {
-        let dependents = self.dependents.range((id, GlobalId(0))..);
-        let dependents = dependents.take_while(move |(on, _)| *on == id);
-        dependents.filter_map(|(_, dependent)| self.all.get(dependent))
+        self.paired_with(&self.dependents, id)
+    }
+
+    /// Indexes that directly depend on this item, in id order.
+    pub fn dependent_indexes_of(&self, id: GlobalId) -> impl Iterator<Item = &Arc<Item>> {
+        self.paired_with(&self.dependent_indexes, id)
+    }
+
+    /// Sinks that directly depend on this item, in id order.
+    pub fn dependent_sinks_of(&self, id: GlobalId) -> impl Iterator<Item = &Arc<Item>> {
+        self.paired_with(&self.dependent_sinks, id)
     }
 
     /// The sinks that had this relation before their last SET FROM.
     pub fn former_sinks_of(&self, id: GlobalId) -> impl Iterator<Item = &Arc<Item>> {
-        let sinks = self.former_sinks.range((id, GlobalId(0))..);
-        let sinks = sinks.take_while(move |(relation, _)| *relation == id);
-        sinks.filter_map(|(_, sink)| self.all.get(sink))
+        self.paired_with(&self.former_sinks, id)
+    }
+
+    /// The items that sinks depend on, or had before their last SET FROM. An id may be repeated.
+    pub fn sink_inputs(&self) -> impl Iterator<Item = GlobalId> {
+        let pairs = self.dependent_sinks.iter().chain(&self.former_sinks);
+        pairs.map(|(input, _)| *input)
+    }
+
+    fn paired_with<'a, K: Ord + Copy>(
+        &'a self,
+        pairs: &'a OrdSet<(K, GlobalId)>,
+        key: K,
+    ) -> impl Iterator<Item = &'a Arc<Item>> {
+        let pairs = pairs.range((key, GlobalId(0))..);
+        let pairs = pairs.take_while(move |(first, _)| *first == key);
+        pairs.filter_map(|(_, id)| self.all.get(id))
     }
 
     /// Items that a dataflow maintains.
     pub fn maintained(&self) -> impl Iterator<Item = &Arc<Item>> {
         self.maintained.iter().filter_map(|id| self.all.get(id))
+    }
+
+    /// Items that a dataflow of this CLUSTER maintains, in id order.
+    pub fn maintained_on(&self, cluster: ClusterId) -> impl Iterator<Item = &Arc<Item>> {
+        self.paired_with(&self.maintained_by_cluster, cluster)
+    }
+
+    /// Those of them whose plans read the shard, directly or through other objects.
+    pub fn readers_of(
+        &self,
+        cluster: ClusterId,
+        shard: ShardId,
+    ) -> impl Iterator<Item = &Arc<Item>> {
+        self.paired_with(&self.shard_readers, (cluster, shard))
+    }
+
+    /// All indexes, in id order.
+    pub fn indexes(&self) -> impl Iterator<Item = &Arc<Item>> {
+        self.indexes.iter().filter_map(|id| self.all.get(id))
+    }
+
+    /// The items that were added, changed or removed since `before`, in id order. If both descend
+    /// from one collection, the parts that they share are not visited.
+    pub fn changed_since<'a>(&'a self, before: &'a Items) -> impl Iterator<Item = GlobalId> + 'a {
+        before.all.diff(&self.all).map(|change| match change {
+            DiffItem::Add(id, _)
+            | DiffItem::Update { new: (id, _), .. }
+            | DiffItem::Remove(id, _) => *id,
+        })
     }
 
     /// Sources and sinks.
@@ -90,25 +151,34 @@ impl Items {
     pub fn put(&mut self, item: Arc<Item>) {
         self.remove(&item.id);
         let id = item.id;
-        let dependents = item.depends_on.iter().map(|on| (*on, id));
-        self.dependents.extend(dependents);
+        let dependencies = || item.depends_on.iter().map(|on| (*on, id));
+        self.dependents.extend(dependencies());
         if let Some(previous) = item.sink().and_then(|sink| sink.options.previous) {
             self.former_sinks.insert((previous.id, id));
         }
         self.owners.extend(item.shard().map(|shard| (shard, id)));
-        if item.plan().is_some() {
+        if let Some(plan) = item.plan() {
             self.maintained.insert(id);
+            self.maintained_by_cluster.insert((plan.cluster, id));
+            let shards = plan.shards.iter();
+            self.shard_readers
+                .extend(shards.map(|shard| ((plan.cluster, *shard), id)));
         }
         match &item.kind {
             ItemKind::Table(table) => {
                 let keys = table.keys.iter().map(|key| (key.name.clone(), id));
                 self.keys.extend(keys);
             }
-            ItemKind::Source(_) | ItemKind::Sink(_) => drop(self.sources.insert(id)),
-            ItemKind::View(_)
-            | ItemKind::MaterializedView(_)
-            | ItemKind::Index(_)
-            | ItemKind::Sequence(_) => {}
+            ItemKind::Source(_) => drop(self.sources.insert(id)),
+            ItemKind::Sink(_) => {
+                self.sources.insert(id);
+                self.dependent_sinks.extend(dependencies());
+            }
+            ItemKind::Index(_) => {
+                self.indexes.insert(id);
+                self.dependent_indexes.extend(dependencies());
+            }
+            ItemKind::View(_) | ItemKind::MaterializedView(_) | ItemKind::Sequence(_) => {}
         }
         self.all.insert(id, item);
     }
@@ -117,11 +187,20 @@ impl Items {
         let item = self.all.remove(id)?;
         for on in &item.depends_on {
             self.dependents.remove(&(*on, *id));
+            self.dependent_indexes.remove(&(*on, *id));
+            self.dependent_sinks.remove(&(*on, *id));
         }
         if let Some(shard) = item.shard() {
             self.owners.remove(&shard);
         }
-        self.maintained.remove(id);
+        if let Some(plan) = item.plan() {
+            self.maintained.remove(id);
+            self.maintained_by_cluster.remove(&(plan.cluster, *id));
+            for shard in &plan.shards {
+                self.shard_readers.remove(&((plan.cluster, *shard), *id));
+            }
+        }
+        self.indexes.remove(id);
         self.sources.remove(id);
         if let Some(previous) = item.sink().and_then(|sink| sink.options.previous) {
             self.former_sinks.remove(&(previous.id, *id));

@@ -168,7 +168,7 @@ impl Catalog {
 
     /// The indexes on an item, in id order.
     pub fn indexes_on(&self, id: GlobalId) -> impl Iterator<Item = (&Arc<Item>, &Index)> {
-        let dependents = self.items.dependents_of(id);
+        let dependents = self.items.dependent_indexes_of(id);
         dependents.filter_map(move |item| match &item.kind {
             ItemKind::Index(index) if index.on == id => Some((item, index)),
             ItemKind::Index(_)
@@ -204,6 +204,16 @@ impl Catalog {
             }
         }
         items
+    }
+
+    /// These items and everything that reads them, directly or through others, in id order.
+    pub fn with_dependents(&self, mut ids: BTreeSet<GlobalId>) -> Vec<&Arc<Item>> {
+        let mut waiting: Vec<GlobalId> = ids.iter().copied().collect();
+        while let Some(id) = waiting.pop() {
+            let dependents = self.dependents_of(id).map(|item| item.id);
+            waiting.extend(dependents.filter(|id| ids.insert(*id)));
+        }
+        ids.into_iter().filter_map(|id| self.item(id)).collect()
     }
 
     /// The items that directly depend on `id`, in id order.

@@ -8,9 +8,10 @@
 //! `as_of`.
 
 use super::{Catalog, Item, ItemKind, Plan};
-use repr::{GlobalId, Level, Timestamp};
+use repr::{ClusterId, GlobalId, Level, ShardId, Timestamp};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Plans that are being replaced. Empty in most catalogs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -133,14 +134,74 @@ impl Catalog {
 
     /// All dataflows that should be running, with their plans.
     pub fn dataflows(&self) -> impl Iterator<Item = (GlobalId, &Plan)> {
-        let items = self.items.maintained();
-        let current = items.filter_map(|item| Some((self.dataflow_of(item.id), item.plan()?)));
+        self.current_dataflows(self.items.maintained())
+            .chain(self.transitional_dataflows())
+    }
+
+    /// Those of one CLUSTER.
+    pub fn dataflows_on(&self, cluster: ClusterId) -> impl Iterator<Item = (GlobalId, &Plan)> {
+        let transitional = self.transitional_dataflows();
+        self.current_dataflows(self.items.maintained_on(cluster))
+            .chain(transitional.filter(move |(_, plan)| plan.cluster == cluster))
+    }
+
+    /// The plan of one of [`Catalog::dataflows`].
+    pub fn plan_of_dataflow(&self, dataflow: GlobalId) -> Option<&Plan> {
+        let mut transitional = self.transitional_dataflows();
+        if let Some((_, plan)) = transitional.find(|(id, _)| *id == dataflow) {
+            return Some(plan);
+        }
+        let item = self
+            .item(dataflow)
+            .or_else(|| self.item(self.object_of(dataflow)))?;
+        item.plan()
+            .filter(|_| self.dataflow_of(item.id) == dataflow)
+    }
+
+    /// Whether any dataflow of the CLUSTER reads the shard.
+    pub fn is_read_on(&self, cluster: ClusterId, shard: ShardId) -> bool {
+        let reads = |plan: &Plan| plan.cluster == cluster && plan.shards.contains(&shard);
+        self.items.readers_of(cluster, shard).next().is_some()
+            || self.transitional_dataflows().any(|(_, plan)| reads(plan))
+    }
+
+    /// The dataflows that may have been added, changed or removed since `before`. Unless plans are
+    /// being replaced, the work does not depend on the number of the others.
+    pub fn dataflows_changed_since(&self, before: &Catalog) -> BTreeSet<GlobalId> {
+        let mut changed = BTreeSet::new();
+        let items: Vec<GlobalId> = self.items.changed_since(&before.items).collect();
+        let is_replanned = !(is_same(&self.replans, &before.replans)
+            && is_same(&self.replacements, &before.replacements));
+        for catalog in [before, self] {
+            let items = items.iter().filter_map(|id| catalog.item(*id));
+            changed.extend(catalog.current_dataflows(items).map(|(id, _)| id));
+            if is_replanned {
+                changed.extend(catalog.transitional_dataflows().map(|(id, _)| id));
+                let current = catalog.replans.current.iter();
+                changed.extend(current.flat_map(|(item, (dataflow, _))| [*item, *dataflow]));
+            }
+        }
+        changed
+    }
+
+    /// The dataflows that are being built to take over, and those that have been replaced.
+    pub fn transitional_dataflows(&self) -> impl Iterator<Item = (GlobalId, &Plan)> {
         let next = self.replans.next.iter().chain(self.replacements.plans());
         let next = next.map(|(_, next)| (next.dataflow, &next.plan));
         let earlier = self.replans.earlier.iter();
-        let earlier = earlier.map(|(dataflow, earlier)| (*dataflow, &earlier.plan));
-        current.chain(next).chain(earlier)
+        next.chain(earlier.map(|(dataflow, earlier)| (*dataflow, &earlier.plan)))
     }
+
+    fn current_dataflows<'a>(
+        &'a self,
+        items: impl Iterator<Item = &'a Arc<Item>>,
+    ) -> impl Iterator<Item = (GlobalId, &'a Plan)> {
+        items.filter_map(|item| Some((self.dataflow_of(item.id), item.plan()?)))
+    }
+}
+
+fn is_same<T: PartialEq>(a: &Arc<T>, b: &Arc<T>) -> bool {
+    Arc::ptr_eq(a, b) || a == b
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 mod altered;
 mod backups;
 mod build;
+mod catalog_lookups;
 mod connectors;
 mod golden;
 mod indexes;

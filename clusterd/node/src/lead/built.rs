@@ -104,9 +104,10 @@ impl Clusters {
                     None => *first == me,
                 }
             });
-            let dataflows = state.catalog().dataflows();
-            let of_cluster = dataflows.filter(|(_, plan)| is_here && plan.cluster == site.cluster);
-            missing.extend(of_cluster.map(|(id, _)| (site.cluster, id)));
+            if is_here {
+                let dataflows = state.catalog().dataflows_on(site.cluster);
+                missing.extend(dataflows.map(|(id, _)| (site.cluster, id)));
+            }
         }
         for of in self.builds_here().builds {
             if of.hydrated {
@@ -197,7 +198,7 @@ fn have_one_release(state: &State, nodes: &[NodeId]) -> bool {
 /// For each CLUSTER: its indexes, each with the export of the dataflow that maintains it.
 fn exports_of_indexes(catalog: &Catalog) -> BTreeMap<ClusterId, BTreeMap<GlobalId, GlobalId>> {
     let mut exports: BTreeMap<ClusterId, BTreeMap<GlobalId, GlobalId>> = BTreeMap::new();
-    for item in catalog.items.maintained() {
+    for item in catalog.items.indexes() {
         if let ItemKind::Index(index) = &item.kind {
             let of_cluster = exports.entry(index.plan.cluster).or_default();
             of_cluster.insert(item.id, catalog.dataflow_of(item.id));

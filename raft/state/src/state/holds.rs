@@ -74,16 +74,12 @@ impl Holds {
 
     /// Drops the holds that no dataflow of the CLUSTER needs any more.
     fn release(&mut self, catalog: &Catalog, cluster: ClusterId) {
-        let plans = catalog.dataflows().map(|(_, plan)| plan);
-        let needed: BTreeSet<ShardId> = plans
-            .filter(|p| p.cluster == cluster)
-            .flat_map(|p| p.shards.iter().copied())
-            .collect();
         let holds = Arc::make_mut(&mut self.inputs);
         let Some(hold) = holds.get_mut(&cluster) else {
             return;
         };
-        hold.frontiers.retain(|shard, _| needed.contains(shard));
+        hold.frontiers
+            .retain(|shard, _| catalog.is_read_on(cluster, *shard));
         if hold.frontiers.is_empty() {
             holds.remove(&cluster);
         }

@@ -39,6 +39,17 @@ impl State {
         (switch <= earlier.until).then_some(sent.max(earlier.plan.as_of))
     }
 
+    /// The dataflows for which [`State::unsent_from`], or [`State::retained_from`] of their object,
+    /// may return a time. An id may be repeated, or be that of no dataflow.
+    pub fn dataflows_that_may_retain(&self) -> impl Iterator<Item = GlobalId> {
+        let catalog = &self.catalog;
+        let by_setting = catalog.properties.retentions().map(|(item, _)| item);
+        let objects = by_setting.chain(catalog.items.sink_inputs());
+        objects
+            .map(|item| catalog.dataflow_of(item))
+            .chain(catalog.transitional_dataflows().map(|(id, _)| id))
+    }
+
     /// The indexes that a read at `ts` must not use: they may have compacted that time, while all
     /// tables below them retain it.
     pub fn indexes_without(&self, ts: Timestamp) -> BTreeSet<GlobalId> {
@@ -68,7 +79,8 @@ impl State {
     fn retained_by_sinks(&self, id: GlobalId) -> Option<Timestamp> {
         let sinks = self
             .catalog
-            .dependents_of(id)
+            .items
+            .dependent_sinks_of(id)
             .filter_map(|item| item.sink());
         let sent = sinks.map(|sink| self.last_sent(sink).max(sink.as_of));
         let former = self
