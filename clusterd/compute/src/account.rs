@@ -1,5 +1,7 @@
-//! Chooses the dataflow to give up when memory is short.
+//! The memory use of dataflows, and the choice of the one to give up when memory is short.
 
+use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
 use repr::GlobalId;
 
 /// A dataflow of a replica and its memory use, as last measured.
@@ -22,6 +24,46 @@ pub struct DataflowUse {
     pub read_percent: u8,
     /// Whether it was built after all others: see [`crate::BuildPolicy::Last`].
     pub is_last: bool,
+}
+
+/// The dataflows of a process at one moment. Clones share what they have in common.
+#[derive(Clone, Debug, Default)]
+pub struct DataflowUses(OrdMap<GlobalId, DataflowUse>);
+
+impl DataflowUses {
+    pub fn get(&self, id: GlobalId) -> Option<DataflowUse> {
+        self.0.get(&id).copied()
+    }
+
+    /// In id order.
+    pub fn iter(&self) -> impl Iterator<Item = DataflowUse> {
+        self.0.values().copied()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The old and the new use of each dataflow that differs from `before`. The parts that both share
+    /// are not visited.
+    pub fn changes_since<'a>(
+        &'a self,
+        before: &'a DataflowUses,
+    ) -> impl Iterator<Item = (Option<DataflowUse>, Option<DataflowUse>)> + 'a {
+        before.0.diff(&self.0).map(|change| match change {
+            DiffItem::Add(_, new) => (None, Some(*new)),
+            DiffItem::Update { old, new } => (Some(*old.1), Some(*new.1)),
+            DiffItem::Remove(_, old) => (Some(*old), None),
+        })
+    }
+
+    pub(crate) fn insert(&mut self, of: DataflowUse) {
+        self.0.insert(of.id, of);
+    }
+
+    pub(crate) fn remove(&mut self, id: GlobalId) {
+        self.0.remove(&id);
+    }
 }
 
 /// A dataflow that uses less than this fraction of all bytes is not given up: that would free too

@@ -67,7 +67,7 @@ mod tables;
 mod trace;
 mod worker;
 
-pub use account::{DataflowUse, to_give_up};
+pub use account::{DataflowUse, DataflowUses, to_give_up};
 pub use checkpoint::{Checkpoint, CheckpointMember, CheckpointWriter, STATE_VERSION};
 pub use config::{ProcessConfig, ReplicaConfig, ResponseSink};
 pub use data::shape::Shape;

@@ -1,5 +1,6 @@
 //! The queues of one worker: commands and table changes in order, and peeks separately.
 
+use crate::account::DataflowUse;
 use crate::checkpoint::{Capture, Resume};
 use crate::feed::{TableChanges, TableSnapshot};
 use crate::snapshot::BatchOwner;
@@ -77,6 +78,7 @@ pub struct DataflowLiveness(Arc<OnWorkers>);
 struct OnWorkers {
     left: AtomicUsize,
     bytes: Box<[AtomicU64]>,
+    disk_bytes: Box<[AtomicU64]>,
 }
 
 impl DataflowLiveness {
@@ -84,6 +86,7 @@ impl DataflowLiveness {
         DataflowLiveness(Arc::new(OnWorkers {
             left: AtomicUsize::new(workers),
             bytes: (0..workers).map(|_| AtomicU64::new(0)).collect(),
+            disk_bytes: (0..workers).map(|_| AtomicU64::new(0)).collect(),
         }))
     }
 
@@ -96,11 +99,16 @@ impl DataflowLiveness {
         self.0.left.load(Ordering::Acquire) == 0
     }
 
-    /// Records the dataflow's memory on one worker; returns the total of all workers.
-    pub fn keeps(&self, worker: usize, bytes: u64) -> u64 {
-        self.0.bytes[worker].store(bytes, Ordering::Relaxed);
-        let all = self.0.bytes.iter();
-        all.map(|bytes| bytes.load(Ordering::Relaxed)).sum()
+    /// Records the dataflow's bytes in memory and on disk on one worker; returns the totals of all workers.
+    pub fn record(&self, worker: usize, own: &DataflowUse) -> (u64, u64) {
+        let total = |all: &[AtomicU64], bytes| {
+            all[worker].store(bytes, Ordering::Relaxed);
+            all.iter().map(|bytes| bytes.load(Ordering::Relaxed)).sum()
+        };
+        (
+            total(&self.0.bytes, own.bytes),
+            total(&self.0.disk_bytes, own.disk_bytes),
+        )
     }
 }
 

@@ -1,6 +1,6 @@
 //! A replica's worker threads, and the handle that other parts of the process use.
 
-use crate::account::DataflowUse;
+use crate::account::{DataflowUse, DataflowUses};
 use crate::checkpoint::{
     Capture, CaptureSink, Checkpoint, CheckpointMember, RebuildReason, Resume, Resumption,
 };
@@ -70,7 +70,7 @@ impl Replica {
             }),
             bytes: (0..workers).map(|_| AtomicU64::new(0)).collect(),
             bytes_max: AtomicU64::new(as_limit(config.memory_bytes_max)),
-            uses: (0..workers).map(|_| Mutex::default()).collect(),
+            uses: Mutex::default(),
             given_up: Mutex::default(),
             checkpoint_members: Mutex::default(),
             wants_members: true.into(),
@@ -427,7 +427,7 @@ impl ReplicaHandle {
     }
 
     /// The running dataflows, as last measured. One that was built just now may be missing.
-    pub fn dataflows(&self) -> Vec<DataflowUse> {
+    pub fn dataflows(&self) -> DataflowUses {
         self.inner.shared.dataflows()
     }
 

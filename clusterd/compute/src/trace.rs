@@ -21,6 +21,7 @@ pub mod registry;
 pub mod resources;
 pub mod spine;
 pub mod stored;
+pub mod usage_changes;
 
 pub use batch::RowBatch;
 use differential_dataflow::operators::arrange::{Arranged, TraceAgent};

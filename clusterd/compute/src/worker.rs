@@ -17,14 +17,15 @@
 //! changes at 7 pass through the dataflow in part 4, it is answered in part 6; otherwise in a later
 //! round.
 //!
-//! A round visits only the active dataflows (see `active`). Idle ones are visited ten times a
-//! second, to account for their memory and to report their frontiers; no read waits for that.
+//! A round visits only the active dataflows (see `active`). Idle ones share one grant and one reported
+//! upper (see `report`), and are measured only when their memory changes (see `accounting`).
 //!
 //! Orders are processed in the order in which they were sent. That matters because all workers must
 //! build the same dataflows in the same order. The worker sleeps only if no operator has a backlog,
 //! no memory is waiting to be freed, and the mailbox is empty. Nothing in a
 //! round may block: that would stop all dataflows and reads of this worker.
 
+mod accounting;
 mod active;
 mod capture;
 mod catch_up;
@@ -39,7 +40,7 @@ mod routine;
 mod spawn;
 mod tables;
 
-use crate::account::DataflowUse;
+use crate::account::{DataflowUse, DataflowUses};
 use crate::checkpoint::CheckpointMember;
 use crate::config::{ProcessConfig, ReplicaConfig, ResponseSink};
 use crate::data::types::T;
@@ -90,8 +91,8 @@ pub struct WorkerShared {
     pub bytes: Vec<AtomicU64>,
     /// Limit for the sum of `bytes`.
     pub bytes_max: AtomicU64,
-    /// Memory of each dataflow, per worker.
-    pub uses: Vec<Mutex<Vec<DataflowUse>>>,
+    /// Memory of each dataflow on all workers.
+    pub uses: Mutex<DataflowUses>,
     /// The dataflows given up for lack of memory, until they are reported.
     pub given_up: Mutex<Vec<(DataflowUse, String)>>,
     /// `None` until the first dataflows have been created, and the resumed ones have caught up.
@@ -110,22 +111,15 @@ impl WorkerShared {
     }
 
     /// The running dataflows with their bytes on all of these workers, as last measured.
-    pub fn dataflows(&self) -> Vec<DataflowUse> {
-        let mut all = lock(&self.uses[0]).clone();
-        for others in &self.uses[1..] {
-            for other in &*lock(others) {
-                if let Some(of) = all.iter_mut().find(|of| of.number == other.number) {
-                    of.bytes += other.bytes;
-                    of.disk_bytes += other.disk_bytes;
-                }
-            }
-        }
-        all
+    pub fn dataflows(&self) -> DataflowUses {
+        lock(&self.uses).clone()
     }
 }
 
 /// Maximum number of orders taken per round, so that timely steps and peeks get their turn.
 const ORDERS_PER_ROUND: usize = 4096;
+/// Interval between merges and compactions of active dataflows that are not fed.
+const UPKEEP_EVERY: Duration = Duration::from_millis(20);
 
 pub struct ComputeWorker {
     event_log: EventLog,
@@ -152,6 +146,9 @@ pub struct ComputeWorker {
     peeks: peeks::Peeks,
     publisher: Publisher,
     report: report::Report,
+    accounting: accounting::Accounting,
+    candidates: checkpoints::Candidates,
+    last_upkeep: Instant,
     negative_groups: IntCounter,
     pace: Pace,
     /// Whether inputs may have changes to feed, or a later time.
@@ -226,6 +223,9 @@ impl ComputeWorker {
             processed: 0,
             upper: TablesUpper::default(),
             report: report::Report::default(),
+            accounting: accounting::Accounting::default(),
+            candidates: checkpoints::Candidates::default(),
+            last_upkeep: Instant::default(),
             negative_groups: counter(
                 "clusterd_negative_groups_total",
                 "Groups with a negative number of rows in a running dataflow: a bug.",
@@ -323,7 +323,7 @@ impl ComputeWorker {
     /// worker.
     fn park_max(&self) -> Option<Duration> {
         let idle =
-            self.dataflows.is_empty() && self.retired.is_empty() && self.report.is_accounted();
+            self.dataflows.is_empty() && self.retired.is_empty() && self.accounting.is_current();
         (!idle).then_some(self.shared.config.park_max)
     }
 
@@ -372,7 +372,8 @@ impl ComputeWorker {
     /// Periodic merging, compaction and memory accounting.
     fn upkeep(&mut self, fed: bool) {
         let now = self.now();
-        if fed || self.report.upkeep_due(now) {
+        if fed || now.since(self.last_upkeep) >= UPKEEP_EVERY {
+            self.last_upkeep = now;
             for running in self.active.of(&self.dataflows) {
                 self.traces.allow_merging(&running.exports);
             }
@@ -381,7 +382,7 @@ impl ComputeWorker {
         self.end_retired();
         self.admit_last();
         self.enforce_budget();
-        if self.report.accounting_due(now) {
+        if self.accounting.is_due(now) {
             self.account_memory();
             self.list_checkpoint_members();
             if let Some(budget) = self.traces.budget() {
@@ -389,7 +390,8 @@ impl ComputeWorker {
                 self.publisher.withdraw_all();
                 budget.revisit();
             }
-            if !self.retired.is_empty() {
+            let is_imported = |running: &Running| Rc::strong_count(&running.token) > 1;
+            if self.retired.iter().any(is_imported) {
                 // A dropped dataflow is never idle, so its idle importers collect empty batches.
                 for running in self.dataflows.values() {
                     self.traces.allow_merging(&running.exports);

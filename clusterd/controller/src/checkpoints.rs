@@ -9,7 +9,7 @@ use fault_injection::Bug;
 use repr::{GlobalId, ShardId, Timestamp};
 use state::State;
 
-use crate::desired::{Desired, shards};
+use crate::desired::{DesiredDataflows, shards};
 use crate::grants::lower;
 
 /// So much history is kept even for a smaller table.
@@ -18,7 +18,7 @@ const HISTORY_BYTES_MIN: u64 = 64 << 20;
 /// For [`crate::Event::CheckpointHolds`], from the reports of all replicas.
 pub fn holds(
     state: &State,
-    dataflows: &BTreeMap<GlobalId, Desired>,
+    dataflows: &DesiredDataflows,
     times: &[(GlobalId, Timestamp)],
 ) -> BTreeMap<ShardId, Timestamp> {
     let mut holds = BTreeMap::new();

@@ -8,8 +8,10 @@ use plan::lir::Dataflow;
 use protocol::compute::{Command, Epoch};
 use repr::{GlobalId, ReplicaId, ShardId, Timestamp};
 
-use crate::desired::{Desired, shards};
-use crate::event::{Action, Event, ExportFrontier};
+use crate::desired::{Desired, DesiredChanges, DesiredDataflows, shards};
+use crate::event::{Action, Event};
+use crate::frontiers::FrontierTable;
+use crate::grant_table::Grants;
 use crate::holds::HoldTable;
 use crate::hydration::Goal;
 use crate::replica::Replica;
@@ -44,12 +46,13 @@ pub struct Controller {
     pub(crate) config: Config,
     pub(crate) holds: Arc<HoldTable>,
     pub(crate) routes: Arc<Routes>,
+    pub(crate) frontiers: Arc<FrontierTable>,
     /// Dataflows in the catalog.
-    pub(crate) desired: BTreeMap<GlobalId, Desired>,
+    pub(crate) desired: DesiredDataflows,
     /// Dataflows of single statements; only while leading.
     pub(crate) transients: BTreeMap<GlobalId, Transient>,
     /// Grants committed in the group's log.
-    pub(crate) granted: BTreeMap<GlobalId, Timestamp>,
+    pub(crate) granted: Grants,
     /// The CLUSTER's input holds, as applied in ENV.
     pub(crate) inputs: BTreeMap<ShardId, Timestamp>,
     /// See [`Event::CheckpointHolds`].
@@ -67,8 +70,6 @@ pub(crate) struct Leading {
     pub(crate) replicas: BTreeMap<ReplicaId, Replica>,
     /// Number of the last command sent to each replica, connected or not.
     pub(crate) sent: BTreeMap<ReplicaId, u64>,
-    /// The frontiers published last.
-    pub(crate) published: BTreeMap<GlobalId, ExportFrontier>,
     pub(crate) goal: Goal,
     /// Whether any replica's progress has changed since `hydration_if_changed` was last called.
     pub(crate) hydration_changed: bool,
@@ -80,9 +81,10 @@ impl Controller {
             config,
             holds: HoldTable::new(),
             routes: Routes::new(),
-            desired: BTreeMap::new(),
+            frontiers: Arc::default(),
+            desired: DesiredDataflows::default(),
             transients: BTreeMap::new(),
-            granted: BTreeMap::new(),
+            granted: Grants::default(),
             inputs: BTreeMap::new(),
             checkpoint_holds: BTreeMap::new(),
             connected: BTreeSet::new(),
@@ -99,6 +101,16 @@ impl Controller {
     /// For the peek path.
     pub fn routes(&self) -> Arc<Routes> {
         self.routes.clone()
+    }
+
+    /// For system relations and metrics.
+    pub fn frontiers(&self) -> Arc<FrontierTable> {
+        self.frontiers.clone()
+    }
+
+    /// The dataflows of the catalog that was reported last.
+    pub fn desired(&self) -> &DesiredDataflows {
+        &self.desired
     }
 
     pub fn epoch(&self) -> Option<Epoch> {
@@ -125,21 +137,28 @@ impl Controller {
         match event {
             Event::BecameLeader { epoch } => self.lead(epoch, actions),
             Event::LostLeadership => self.step_down(),
-            Event::CatalogChanged { dataflows } => self.catalog_changed(dataflows, actions),
+            Event::CatalogChanged { changes } => self.catalog_changed(changes, actions),
             Event::ReplicaConnected { replica } => {
                 self.connected.insert(replica);
                 self.greet(replica, actions);
             }
             Event::ReplicaDisconnected { replica } => self.disconnected(replica),
             Event::Response { replica, response } => self.response(replica, response, actions),
-            Event::GrantCommitted { grants } => self.grant_committed(grants, actions),
+            Event::GrantCommitted { grants } => self.grant_committed(&grants, actions),
             Event::HoldsApplied { holds } => self.inputs = holds,
             Event::CheckpointHolds { holds } => self.checkpoint_holds = holds,
             Event::Tick {
                 last_ts,
                 oldest_lease,
                 retained,
-            } => self.tick(last_ts, oldest_lease, &retained, actions),
+                allows_common_grant,
+            } => self.tick(
+                last_ts,
+                oldest_lease,
+                &retained,
+                allows_common_grant,
+                actions,
+            ),
             Event::CreateTransient { id, hash, dataflow } => {
                 self.create_transient(id, hash, dataflow, actions)
             }
@@ -159,12 +178,12 @@ impl Controller {
             ticks: 0,
             replicas: BTreeMap::new(),
             sent: BTreeMap::new(),
-            published: BTreeMap::new(),
             goal: Goal::default(),
             hydration_changed: true,
         });
-        for (id, desired) in &self.desired {
-            let frontier = self.readable_from(*id, desired);
+        for id in self.desired.ids() {
+            let desired = &self.desired[&id];
+            let frontier = self.readable_from(id, desired);
             desired
                 .exports()
                 .for_each(|export| self.holds.open(export, frontier));
@@ -180,6 +199,7 @@ impl Controller {
         self.transients.clear();
         self.holds.close_all();
         self.routes.clear();
+        self.frontiers.clear();
     }
 
     /// The time from which a dataflow's exports can be read: its grant. Without a grant (the
@@ -187,8 +207,10 @@ impl Controller {
     /// time from which its inputs can be read if that is later.
     pub(crate) fn readable_from(&self, id: GlobalId, desired: &Desired) -> Timestamp {
         let held = || self.inputs_readable_from(desired);
-        let granted = self.granted.get(&id).copied().or_else(held).unwrap_or(0);
-        granted.max(desired.as_of)
+        // A common grant up to `as_of` may be from a leader that did not know the dataflow.
+        let common = Some(self.granted.common()).filter(|common| *common > desired.as_of);
+        let granted = self.granted.individual().get(&id).copied().or(common);
+        granted.or_else(held).unwrap_or(0).max(desired.as_of)
     }
 
     /// The latest of the holds on the shards that a dataflow reads, also through imported indexes.
@@ -203,21 +225,21 @@ impl Controller {
         latest.copied()
     }
 
-    fn catalog_changed(
-        &mut self,
-        dataflows: BTreeMap<GlobalId, Desired>,
-        actions: &mut Vec<Action>,
-    ) {
-        let before = std::mem::replace(&mut self.desired, dataflows);
+    fn catalog_changed(&mut self, changes: DesiredChanges, actions: &mut Vec<Action>) {
+        let changed: Vec<GlobalId> = changes.keys().copied().collect();
+        let before: BTreeMap<GlobalId, Desired> = changes
+            .into_iter()
+            .filter_map(|(id, new)| Some((id, self.desired.set(id, new)?)))
+            .collect();
         let gone: Vec<GlobalId> = before
             .keys()
             .filter(|id| !self.desired.contains_key(id))
             .copied()
             .collect();
+        let mut granted = gone.clone();
+        granted.retain(|id| self.granted.forget(*id));
         if self.leading.is_some() {
-            for id in
-                crate::order::creation_order(self.desired.iter().map(|(id, d)| (*id, &d.dataflow)))
-            {
+            for id in self.desired.in_creation_order(changed) {
                 let old = before.get(&id);
                 if old.map(|old| old.hash) != Some(self.desired[&id].hash) {
                     self.start(id, old, actions);
@@ -233,11 +255,6 @@ impl Controller {
                     actions,
                 );
             }
-            let granted: Vec<GlobalId> = gone
-                .iter()
-                .filter(|id| self.granted.contains_key(id))
-                .copied()
-                .collect();
             actions.extend((!granted.is_empty()).then_some(Action::ForgetGrants(granted)));
             if !gone.is_empty() {
                 // A missing resource, such as memory, may be available now.
@@ -246,9 +263,6 @@ impl Controller {
             }
         }
         self.forget_lagging(&gone);
-        for id in gone {
-            self.granted.remove(&id);
-        }
     }
 
     /// Has every ready replica build a dataflow, replacing an older one with the same id.
@@ -277,9 +291,7 @@ impl Controller {
     fn close_exports(&mut self, desired: &Desired) {
         for export in desired.exports() {
             self.holds.close(export);
-            self.leading
-                .as_mut()
-                .map(|leading| leading.published.remove(&export));
+            self.frontiers.remove(export);
         }
     }
 

@@ -1,6 +1,8 @@
 //! Inputs and outputs of the controller.
 
-use crate::desired::Desired;
+use crate::desired::DesiredChanges;
+use crate::frontiers::ExportFrontier;
+use crate::grant_table::Grants;
 use plan::lir::Dataflow;
 use protocol::compute::{Epoch, Numbered, PeekId, Response, SubscribeBatch};
 use repr::{GlobalId, ReplicaId, ShardId, SqlError, Timestamp};
@@ -17,9 +19,9 @@ pub enum Event {
     /// Must be reported before any grant committed by a later leader: this controller does not know
     /// which replicas that leader has to wait for.
     LostLeadership,
-    /// All dataflows that the catalog requires on this CLUSTER.
+    /// How the dataflows that the catalog requires on this CLUSTER have changed.
     CatalogChanged {
-        dataflows: BTreeMap<GlobalId, Desired>,
+        changes: DesiredChanges,
     },
     /// A control lane to the replica is open. Commands sent on it arrive in order.
     ReplicaConnected {
@@ -34,9 +36,9 @@ pub enum Event {
     },
     /// Grants committed in the group's log. Reported on followers, too; duplicates are harmless.
     GrantCommitted {
-        grants: BTreeMap<GlobalId, Timestamp>,
+        grants: Grants,
     },
-    /// All holds of this CLUSTER in ENV's state; reported whenever one changes.
+    /// All holds of this CLUSTER in ENV's state; reported before each tick and each catalog.
     HoldsApplied {
         holds: BTreeMap<ShardId, Timestamp>,
     },
@@ -51,6 +53,8 @@ pub enum Event {
         oldest_lease: Option<Timestamp>,
         /// The dataflows that retain history, according to the same state, and from when on.
         retained: BTreeMap<GlobalId, Timestamp>,
+        /// Whether all nodes know the common grant.
+        allows_common_grant: bool,
     },
     /// Creates the dataflow of one statement: a subscription or a query. `dataflow.as_of` is set.
     CreateTransient {
@@ -80,7 +84,7 @@ pub enum Action {
         command: Numbered,
     },
     /// Commit these grants in the group's log. If that fails, a later tick proposes them again.
-    ProposeGrants(BTreeMap<GlobalId, Timestamp>),
+    ProposeGrants(Grants),
     /// Remove the grants of dropped dataflows from the group's log.
     ForgetGrants(Vec<GlobalId>),
     /// Commit the times of a replica's checkpoint in the group's log, unless it has them.
@@ -93,7 +97,7 @@ pub enum Action {
         incarnation: u64,
         frontiers: BTreeMap<ShardId, Timestamp>,
     },
-    /// Exports whose readable range has changed. Only a hint.
+    /// Exports that a replica has named in a report, and whose readable range has changed. Only a hint.
     Frontiers(BTreeMap<GlobalId, ExportFrontier>),
     /// Pass new changes to the subscriber. Batches of one subscription are contiguous and do not
     /// overlap.
@@ -106,12 +110,4 @@ pub enum Action {
         error: SqlError,
         last: bool,
     },
-}
-
-/// The times at which an export can be read: `since <= t < upper`; if `upper` is `None`, it is
-/// complete for ever.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ExportFrontier {
-    pub since: Timestamp,
-    pub upper: Option<Timestamp>,
 }

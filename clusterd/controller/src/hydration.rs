@@ -69,15 +69,19 @@ impl Goal {
 impl Replica {
     /// The replica's progress with a dataflow: 0 if it has only been told to build it, or has
     /// failed to. None if it has not reported any.
-    fn reach(&self, id: GlobalId, desired: &Desired) -> Option<Timestamp> {
+    fn reach(
+        &self,
+        id: GlobalId,
+        desired: &Desired,
+        upper_of: impl Fn(GlobalId) -> Option<Option<Timestamp>>,
+    ) -> Option<Timestamp> {
         let fails = self.failed.get(&id).is_some_and(Failure::is_over);
         if fails || self.starting.contains_key(&id) {
             return Some(0);
         }
-        let uppers = desired.exports().map(|export| {
-            let upper = self.uppers.get(&export)?;
-            Some(upper.unwrap_or(Timestamp::MAX))
-        });
+        let uppers = desired
+            .exports()
+            .map(|export| Some(upper_of(export)?.unwrap_or(Timestamp::MAX)));
         // The least upper of all exports; unknown if one is unknown.
         uppers.min().unwrap_or(Some(Timestamp::MAX))
     }
@@ -92,18 +96,21 @@ impl Controller {
             return None;
         }
         let (dataflows, replicas) = (self.desired.len(), &leading.replicas);
-        let is_behind = |me: &Replica, id: &GlobalId| {
+        let is_behind = |me: ReplicaId, id: &GlobalId| {
             let Some(desired) = self.desired.get(id) else {
                 return false;
             };
-            let own = me.reach(*id, desired).unwrap_or(0);
-            let mut others = replicas.values().filter(|other| other.ready);
-            others.any(|other| {
-                let reach = || other.reach(*id, desired).unwrap_or(Timestamp::MAX);
-                !other.lagging.contains(id) || reach() > own
+            let reach = |replica: ReplicaId| {
+                let upper_of = |export| self.frontiers.upper_on(replica, export);
+                replicas[&replica].reach(*id, desired, upper_of)
+            };
+            let own = reach(me).unwrap_or(0);
+            let mut others = replicas.iter().filter(|(_, other)| other.ready);
+            others.any(|(replica, other)| {
+                !other.lagging.contains(id) || reach(*replica).unwrap_or(Timestamp::MAX) > own
             })
         };
-        let of = |me: &Replica| {
+        let of = |replica: ReplicaId, me: &Replica| {
             let lagging = me.lagging.iter();
             Hydration {
                 ready: me.ready,
@@ -113,10 +120,10 @@ impl Controller {
                 } else {
                     0
                 },
-                behind: lagging.filter(|id| is_behind(me, id)).count(),
+                behind: lagging.filter(|id| is_behind(replica, id)).count(),
             }
         };
-        let all = replicas.iter().map(|(id, replica)| (*id, of(replica)));
+        let all = replicas.iter().map(|(id, replica)| (*id, of(*id, replica)));
         Some(all.collect())
     }
 
@@ -137,13 +144,12 @@ impl Controller {
             let Some(desired) = self.desired.get(&id) else {
                 continue;
             };
-            let others = leading.replicas.values();
-            for replica in others.filter(|replica| replica.ready && !replica.lagging.contains(&id))
-            {
+            let others = leading.replicas.iter();
+            for (replica, _) in others.filter(|(_, of)| of.ready && !of.lagging.contains(&id)) {
                 for export in desired.exports() {
-                    if let Some(Some(upper)) = replica.uppers.get(&export) {
-                        let reached = leading.goal.reached.entry(export).or_insert(*upper);
-                        *reached = (*reached).max(*upper);
+                    if let Some(Some(upper)) = self.frontiers.upper_on(*replica, export) {
+                        let reached = leading.goal.reached.entry(export).or_insert(upper);
+                        *reached = (*reached).max(upper);
                     }
                 }
             }
@@ -167,16 +173,15 @@ impl Controller {
         };
         // Other replicas may now be behind this one.
         *hydration_changed |= replicas.values().any(|replica| !replica.lagging.is_empty());
-        let Some(replica) = replicas.get_mut(&replica) else {
+        let Some(state) = replicas.get_mut(&replica) else {
             return;
         };
         let Replica {
             ready,
-            uppers,
             starting,
             failed,
             lagging,
-        } = replica;
+        } = state;
         if !*ready || lagging.is_empty() {
             return;
         }
@@ -184,8 +189,8 @@ impl Controller {
         lagging.retain(|id| {
             let fails = failed.get(id).is_some_and(Failure::is_over);
             let met = |export| {
-                let upper: Option<&Option<Timestamp>> = uppers.get(&export);
-                upper.is_some_and(|upper| goal.is_met(export, *upper))
+                let upper = self.frontiers.upper_on(replica, export);
+                upper.is_some_and(|upper| goal.is_met(export, upper))
             };
             let is_there = desired
                 .get(id)
@@ -208,7 +213,9 @@ impl Controller {
     pub(crate) fn forget_lagging(&mut self, gone: &[GlobalId]) {
         if let Some(leading) = &mut self.leading {
             for replica in leading.replicas.values_mut() {
-                replica.lagging.retain(|id| !gone.contains(id));
+                for id in gone {
+                    replica.lagging.remove(id);
+                }
             }
             leading.hydration_changed = true;
         }

@@ -14,7 +14,8 @@
 //! lease, hold or importing dataflow. Only when the grant is committed in the CLUSTER's log may the
 //! replicas compact up to it, and ENV is asked to raise the holds on the inputs. So at all times
 //! `hold(inputs of D) <= grant(D)`, and a replica that re-creates D at its grant can read its
-//! inputs.
+//! inputs. Dataflows that nothing holds back share one *common grant* ([`Grants`]), so a tick costs
+//! nothing for them.
 //!
 //! The life of a leadership: the driver reports [`Event::BecameLeader`] after the group's no-op is
 //! applied. Each connected replica is sent Hello and answers with its inventory. Dataflows with
@@ -44,6 +45,8 @@ pub mod checkpoints;
 mod controller;
 pub mod desired;
 mod event;
+mod frontiers;
+mod grant_table;
 mod grants;
 pub mod holds;
 mod hydration;
@@ -62,8 +65,10 @@ mod tests;
 
 pub use asking::{Next, PeekAttempt};
 pub use controller::{Config, Controller};
-pub use desired::Desired;
-pub use event::{Action, Event, ExportFrontier};
+pub use desired::{Desired, DesiredChanges, DesiredDataflows};
+pub use event::{Action, Event};
+pub use frontiers::{ExportFrontier, FrontierTable};
+pub use grant_table::Grants;
 pub use holds::{HoldError, HoldTable, ReadHold};
 pub use hydration::Hydration;
 pub use resume::Resume;

@@ -8,10 +8,14 @@ use repr::codec::{self, CodecError};
 use repr::{GlobalId, ReplicaId, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use crate::Grants;
+
 /// Version of the encoding of entries and snapshots; enums are append-only.
 pub const LOG_VERSION: u8 = 2;
 /// A state with checkpoints, which follow its other fields. Feature level 3.
 const CHECKPOINTS_VERSION: u8 = 3;
+/// A state with a common grant, which follows its checkpoints. Feature level 4.
+const COMMON_GRANT_VERSION: u8 = 4;
 /// The oldest version that a release has written.
 const LOG_VERSION_MIN: u8 = 2;
 /// Maximum size of an encoded entry.
@@ -42,12 +46,18 @@ pub enum Entry {
         replica: ReplicaId,
         times: Vec<(GlobalId, Timestamp)>,
     },
+    /// As [`Entry::Grants`], for all dataflows: those that are not in `individual` get `common`. Feature
+    /// level 4.
+    CommonGrant {
+        common: Timestamp,
+        individual: BTreeMap<GlobalId, Timestamp>,
+    },
 }
 
 /// The state after applying a prefix of the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogState {
-    pub grants: BTreeMap<GlobalId, Timestamp>,
+    pub grants: Grants,
     pub leases: BTreeMap<Gateway, Timestamp>,
     /// The newest catalog version whose dataflows may have been sent to replicas.
     pub acted: u64,
@@ -57,6 +67,15 @@ pub struct LogState {
 }
 
 impl Entry {
+    /// The entry that commits these grants.
+    pub fn granting(grants: &Grants) -> Entry {
+        let individual = grants.individual().clone();
+        match grants.common() {
+            0 => Entry::Grants(individual),
+            common => Entry::CommonGrant { common, individual },
+        }
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         codec::encode(LOG_VERSION, self)
     }
@@ -70,6 +89,10 @@ impl Entry {
 
 impl LogState {
     pub fn encode(&self) -> Vec<u8> {
+        let common = self.grants.common();
+        if common > 0 {
+            return codec::encode(COMMON_GRANT_VERSION, &(self, &self.checkpoints, common));
+        }
         if !self.checkpoints.is_empty() {
             return codec::encode(CHECKPOINTS_VERSION, &(self, &self.checkpoints));
         }
@@ -79,6 +102,18 @@ impl LogState {
     /// # Errors
     /// If the bytes are not a state.
     pub fn decode(bytes: &[u8]) -> Result<LogState, CodecError> {
+        if codec::version(bytes)? == COMMON_GRANT_VERSION {
+            let (state, checkpoints, common): (LogState, _, _) = codec::decode(
+                COMMON_GRANT_VERSION..=COMMON_GRANT_VERSION,
+                STATE_BYTES_MAX,
+                bytes,
+            )?;
+            return Ok(LogState {
+                grants: Grants::new(common, state.grants.individual().clone()),
+                checkpoints,
+                ..state
+            });
+        }
         if codec::version(bytes)? == CHECKPOINTS_VERSION {
             let (state, checkpoints) = codec::decode(
                 CHECKPOINTS_VERSION..=CHECKPOINTS_VERSION,
@@ -93,17 +128,18 @@ impl LogState {
         codec::decode(LOG_VERSION_MIN..=LOG_VERSION, STATE_BYTES_MAX, bytes)
     }
 
-    /// Applies an entry. Returns the grants that rose, for [`crate::Event::GrantCommitted`].
-    pub fn apply(&mut self, entry: &Entry) -> BTreeMap<GlobalId, Timestamp> {
+    /// Applies an entry. Returns its grants if any has risen, for [`crate::Event::GrantCommitted`].
+    pub fn apply(&mut self, entry: &Entry) -> Option<Grants> {
         match entry {
-            Entry::Grants(grants) => {
-                return grants
-                    .iter()
-                    .filter(|(id, ts)| self.raise(**id, **ts))
-                    .map(|(id, ts)| (*id, *ts))
-                    .collect();
+            Entry::Grants(individual) => return self.raise(Grants::new(0, individual.clone())),
+            Entry::CommonGrant { common, individual } => {
+                return self.raise(Grants::new(*common, individual.clone()));
             }
-            Entry::Forget(ids) => self.grants.retain(|id, _| !ids.contains(id)),
+            Entry::Forget(ids) => {
+                for id in ids {
+                    self.grants.forget(*id);
+                }
+            }
             Entry::Lease {
                 gateway,
                 oldest: Some(oldest),
@@ -124,14 +160,11 @@ impl LogState {
             }
             Entry::Acts { catalog_version } => self.acted = self.acted.max(*catalog_version),
         }
-        BTreeMap::new()
+        None
     }
 
-    fn raise(&mut self, id: GlobalId, ts: Timestamp) -> bool {
-        let granted = self.grants.entry(id).or_insert(0);
-        let rises = ts > *granted;
-        *granted = (*granted).max(ts);
-        rises
+    fn raise(&mut self, update: Grants) -> Option<Grants> {
+        self.grants.raise(&update).then_some(update)
     }
 
     /// The oldest lease, for [`crate::Event::Tick`].
@@ -200,12 +233,26 @@ mod tests {
     }
 
     #[test]
+    fn only_a_state_with_a_common_grant_has_the_version_for_it() {
+        let entry = |common| Entry::granting(&Grants::new(common, [(GlobalId(3), 5)].into()));
+        assert_eq!(entry(0).encode(), [2, 0, 1, 3, 5]);
+        assert_eq!(entry(9).encode(), [2, 6, 9, 1, 3, 5]);
+        let mut state = LogState::default();
+        state.apply(&entry(0));
+        assert_eq!(state.encode(), [2, 1, 3, 5, 0, 0]);
+        state.apply(&entry(9));
+        assert_eq!(state.encode(), [4, 1, 3, 5, 0, 0, 0, 9]);
+        assert_eq!(LogState::decode(&state.encode()).unwrap(), state);
+    }
+
+    #[test]
     fn grants_and_leases_only_rise() {
         let mut state = LogState::default();
         let grant = |ts| Entry::Grants(BTreeMap::from([(GlobalId(1), ts)]));
-        assert_eq!(state.apply(&grant(5)), BTreeMap::from([(GlobalId(1), 5)]));
-        assert_eq!(state.apply(&grant(4)), BTreeMap::new());
-        assert_eq!(state.grants[&GlobalId(1)], 5);
+        let risen = Grants::new(0, BTreeMap::from([(GlobalId(1), 5)]));
+        assert_eq!(state.apply(&grant(5)), Some(risen));
+        assert_eq!(state.apply(&grant(4)), None);
+        assert_eq!(state.grants.of(GlobalId(1)), 5);
         let gateway = Gateway {
             node: NodeId(1),
             incarnation: 1,

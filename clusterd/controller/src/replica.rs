@@ -3,8 +3,8 @@
 use crate::Controller;
 use crate::controller::{Leading, create};
 use crate::desired::Desired;
-use crate::event::{Action, ExportFrontier};
-use crate::order::creation_order;
+use crate::event::Action;
+use crate::frontiers::{ExportFrontier, ExportReport};
 use crate::retry::Failure;
 use fault_injection::Bug;
 use protocol::compute::{Command, InventoryEntry, Numbered, Response};
@@ -16,8 +16,6 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) struct Replica {
     /// The replica's inventory has arrived, and it has been sent all desired dataflows.
     pub(crate) ready: bool,
-    /// The last reported upper of each export.
-    pub(crate) uppers: BTreeMap<GlobalId, Option<Timestamp>>,
     /// Dataflows that it was told to build, with their `as_of`, until it reports that it has read
     /// the inputs at that time.
     pub(crate) starting: BTreeMap<GlobalId, Timestamp>,
@@ -32,6 +30,7 @@ impl Controller {
     pub(crate) fn greet(&mut self, replica: ReplicaId, actions: &mut Vec<Action>) {
         if let Some(leading) = &mut self.leading {
             leading.replicas.insert(replica, Replica::default());
+            self.frontiers.remove_replica(replica);
             leading.hydration_changed = true;
             self.send(replica, Command::Hello, actions);
         }
@@ -40,6 +39,7 @@ impl Controller {
     pub(crate) fn disconnected(&mut self, replica: ReplicaId) {
         self.connected.remove(&replica);
         self.routes.remove(replica);
+        self.frontiers.remove_replica(replica);
         if let Some(leading) = &mut self.leading {
             leading.replicas.remove(&replica);
             leading.hydration_changed = true;
@@ -110,13 +110,15 @@ impl Controller {
         }
     }
 
+    /// The connected replicas, if this node leads.
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = &Replica> {
+        let leading = self.leading.iter();
+        leading.flat_map(|leading| leading.replicas.values())
+    }
+
     /// The earliest `as_of` at which some replica still has to read the dataflow's inputs.
     pub(crate) fn starting_from(&self, id: GlobalId) -> Option<Timestamp> {
-        let replicas = self
-            .leading
-            .iter()
-            .flat_map(|leading| leading.replicas.values());
-        replicas
+        self.replicas()
             .filter_map(|replica| replica.starting.get(&id).copied())
             .min()
     }
@@ -130,6 +132,7 @@ impl Controller {
         let epoch = match &response {
             Response::Inventory { epoch, .. }
             | Response::Frontiers { epoch, .. }
+            | Response::CommonFrontiers { epoch, .. }
             | Response::DataflowFailed { epoch, .. }
             | Response::Checkpoints { epoch, .. }
             | Response::Subscribe { epoch, .. } => *epoch,
@@ -143,7 +146,15 @@ impl Controller {
         }
         match response {
             Response::Inventory { dataflows, .. } => self.reconcile(replica, &dataflows, actions),
-            Response::Frontiers { frontiers, .. } => self.frontiers(replica, &frontiers, actions),
+            Response::Frontiers { frontiers, .. } => {
+                self.reported(replica, &frontiers, &[], 0, actions)
+            }
+            Response::CommonFrontiers {
+                frontiers,
+                idle,
+                tables_upper,
+                ..
+            } => self.reported(replica, &frontiers, &idle, tables_upper, actions),
             Response::DataflowFailed { id, error, .. } => self.failed(replica, id, error, actions),
             Response::Checkpoints { times, .. } => {
                 actions.push(Action::ProposeCheckpoints { replica, times })
@@ -171,7 +182,7 @@ impl Controller {
                 actions,
             );
         }
-        for id in creation_order(self.desired.iter().map(|(id, d)| (*id, &d.dataflow))) {
+        for id in self.desired.in_creation_order(self.desired.ids()) {
             self.reconcile_one(replica, id, running.get(&id).copied(), actions);
         }
         for id in self.transients.keys().copied().collect::<Vec<_>>() {
@@ -191,7 +202,7 @@ impl Controller {
         {
             state.ready = true;
             // The replica reports its progress again, even for dataflows that it has kept.
-            state.lagging = self.desired.keys().copied().collect();
+            state.lagging = self.desired.ids().collect();
             leading.hydration_changed = true;
         }
         self.follow_hydration(replica);
@@ -236,12 +247,8 @@ impl Controller {
                 desired
                     .exports()
                     .for_each(|export| self.holds.open(export, entry.since));
-                if let Some(granted) = self
-                    .granted
-                    .get(&id)
-                    .copied()
-                    .filter(|granted| *granted > entry.since)
-                {
+                let granted = self.granted.of(id);
+                if granted > entry.since {
                     self.send(
                         replica,
                         Command::AllowCompaction {
@@ -255,33 +262,25 @@ impl Controller {
         }
     }
 
-    fn frontiers(
+    fn reported(
         &mut self,
         replica: ReplicaId,
         frontiers: &[(GlobalId, Timestamp, Option<Timestamp>)],
+        idle: &[GlobalId],
+        tables_upper: Timestamp,
         actions: &mut Vec<Action>,
     ) {
-        let Some(Leading {
-            replicas,
-            published,
-            ..
-        }) = &mut self.leading
-        else {
+        let leading = self.leading.as_mut();
+        let Some(state) = leading.and_then(|leading| leading.replicas.get_mut(&replica)) else {
             return;
         };
-        let Some(state) = replicas.get_mut(&replica) else {
-            return;
-        };
-        state
-            .uppers
-            .extend(frontiers.iter().map(|(id, _, upper)| (*id, *upper)));
+        let sinces: BTreeMap<GlobalId, Timestamp> = frontiers
+            .iter()
+            .map(|(id, since, _)| (*id, *since))
+            .collect();
         // A report may still be about an older dataflow with the same id, whose since is before the
         // expected `as_of`.
-        let reported = |export: GlobalId, as_of| {
-            frontiers
-                .iter()
-                .any(|(id, since, _)| *id == export && *since >= as_of)
-        };
+        let reported = |export, as_of| sinces.get(&export).is_some_and(|since| *since >= as_of);
         let desired = &self.desired;
         let waits = |id: &GlobalId, as_of| {
             desired
@@ -289,25 +288,18 @@ impl Controller {
                 .is_some_and(|desired| !desired.exports().any(|export| reported(export, as_of)))
         };
         state.starting.retain(|id, as_of| waits(id, *as_of));
-        let mut moved = BTreeMap::new();
-        for (id, _, _) in frontiers {
-            let Some(since) = self.holds.since(*id) else {
-                continue;
-            };
-            let uppers = replicas
-                .values()
-                .filter_map(|replica| replica.uppers.get(id));
-            // The most advanced replica counts, because it can answer first. No upper means
-            // complete for ever.
-            let upper = uppers
-                .copied()
-                .max_by_key(|upper| upper.unwrap_or(Timestamp::MAX))
-                .flatten();
-            let frontier = ExportFrontier { since, upper };
-            if published.insert(*id, frontier) != Some(frontier) {
-                moved.insert(*id, frontier);
-            }
-        }
+        let idle: BTreeSet<&GlobalId> = idle.iter().collect();
+        let exports = frontiers.iter().filter_map(|(id, _, upper)| {
+            let (since, upper) = (self.holds.since(*id)?, *upper);
+            Some(ExportReport {
+                id: *id,
+                frontier: ExportFrontier { since, upper },
+                // Otherwise the new dataflow would seem to keep up while it is being built.
+                is_idle: idle.contains(id) && !state.starting.contains_key(id),
+            })
+        });
+        let exports: Vec<ExportReport> = exports.collect();
+        let moved = self.frontiers.report(replica, &exports, tables_upper);
         actions.extend((!moved.is_empty()).then_some(Action::Frontiers(moved)));
         self.follow_hydration(replica);
     }
@@ -332,7 +324,7 @@ impl Controller {
             }
             let exports = self.desired.get(&id).into_iter().flat_map(Desired::exports);
             for export in exports {
-                state.uppers.remove(&export);
+                self.frontiers.remove_on(replica, export);
             }
         }
         let last = self.runs_nowhere(id);

@@ -14,7 +14,6 @@ use repr::{GlobalId, ReplicaId};
 use crate::Controller;
 use crate::controller::{Config, create};
 use crate::event::Action;
-use crate::order::creation_order;
 use crate::replica::Replica;
 
 /// The last failure of one dataflow on one replica.
@@ -99,8 +98,11 @@ impl Controller {
     }
 
     fn retry_on(&mut self, replica: ReplicaId, due: Due, actions: &mut Vec<Action>) {
+        let replicas = self.leading.iter().map(|leading| &leading.replicas);
+        let state = replicas.filter_map(|replicas| replicas.get(&replica));
+        let failed: Vec<GlobalId> = state.flat_map(|of| of.failed.keys().copied()).collect();
         let mut rebuilt: BTreeSet<GlobalId> = BTreeSet::new();
-        for id in creation_order(self.desired.iter().map(|(id, d)| (*id, &d.dataflow))) {
+        for id in self.desired.in_creation_order(failed) {
             let desired = self.desired[&id].clone();
             let mut imports = desired.dataflow.indexes.keys();
             let is_input_back = imports.any(|import| rebuilt.contains(import));

@@ -88,11 +88,10 @@ impl Controller {
         let Some(transient) = self.transients.remove(&id) else {
             return;
         };
-        transient
-            .dataflow
-            .exports
-            .iter()
-            .for_each(|export| self.holds.close(export.id));
+        for export in &transient.dataflow.exports {
+            self.holds.close(export.id);
+            self.frontiers.remove(export.id);
+        }
         self.broadcast(&Command::AllowCompaction { id, frontier: None }, actions);
         self.forget_failures(&[id]);
     }

@@ -56,6 +56,13 @@ pub enum Command {
     /// The leader has sent commands for all dataflows that it wants. The replica drops those that
     /// were not named since [`Command::Hello`].
     InitializationComplete,
+    /// As [`Command::AllowCompaction`], for all running dataflows but the temporary ones: each of
+    /// `exceptions` gets its own frontier, and every other one gets `frontier`. Until the next
+    /// [`Command::Hello`], the replica may then send [`Response::CommonFrontiers`]. Feature level 4.
+    AllowCommonCompaction {
+        frontier: Timestamp,
+        exceptions: Vec<(GlobalId, Timestamp)>,
+    },
 }
 
 /// Unique per environment and time: 64 random bits of the gateway's start and a counter.
@@ -151,6 +158,18 @@ pub enum Response {
     Checkpoints {
         epoch: Epoch,
         times: Vec<(GlobalId, Timestamp)>,
+    },
+    /// As [`Response::Frontiers`], without repeating the exports of idle dataflows. Each report builds
+    /// on the earlier ones since [`Command::Hello`], so none may be left out. Feature level 4.
+    CommonFrontiers {
+        epoch: Epoch,
+        frontiers: Vec<(GlobalId, Timestamp, Option<Timestamp>)>,
+        /// Those of `frontiers` that are idle from now on, until they are in `frontiers` again or their
+        /// dataflow ends.
+        idle: Vec<GlobalId>,
+        /// The upper of all idle exports.
+        tables_upper: Timestamp,
+        arrangement_bytes: u64,
     },
 }
 

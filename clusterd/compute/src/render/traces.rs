@@ -148,12 +148,19 @@ pub struct Managed {
     pub granted: T,
     /// The trace is not compacted beyond this time, at which importers are captured or resume.
     kept_from: Option<T>,
+    /// The number of the last common grant that `granted` reflects. `None`: common grants do not apply.
+    common_number: Option<u64>,
 }
 
 impl Managed {
     pub fn keep_from(&mut self, time: Option<T>) {
         self.kept_from = time;
         self.compact();
+    }
+
+    /// Whether a later `since` could let the trace merge more updates.
+    fn has_history(&self) -> bool {
+        upper_of(&self.trace.oks).is_some_and(|upper| self.since < upper)
     }
 
     fn compact(&mut self) {
@@ -170,6 +177,11 @@ pub struct TraceManager {
     traces: BTreeMap<GlobalId, Managed>,
     /// Exports whose grant may not have been applied yet.
     uncompacted: BTreeSet<GlobalId>,
+    /// The last common grant, and how many there have been. An export takes it over when it is next used.
+    common: T,
+    common_number: u64,
+    /// Exports of idle dataflows that may have history to compact, and so get each common grant at once.
+    with_history: BTreeSet<GlobalId>,
 }
 
 impl TraceManager {
@@ -200,17 +212,37 @@ impl TraceManager {
             since: as_of,
             granted: as_of,
             kept_from: resumed_at,
+            common_number: None,
         };
         managed.compact();
         self.traces.insert(id, managed);
     }
 
-    pub fn remove(&mut self, id: GlobalId) {
-        self.traces.remove(&id);
+    /// Has later common grants apply to the export.
+    pub fn follow_common_grants(&mut self, id: GlobalId) {
+        if let Some(managed) = self.traces.get_mut(&id) {
+            managed.common_number = Some(self.common_number);
+        }
     }
 
+    pub fn remove(&mut self, id: GlobalId) {
+        self.traces.remove(&id);
+        self.with_history.remove(&id);
+    }
+
+    /// The export, with the last common grant applied.
     pub fn get_mut(&mut self, id: GlobalId) -> Option<&mut Managed> {
-        self.traces.get_mut(&id)
+        let managed = self.traces.get_mut(&id)?;
+        if let Some(number) = &mut managed.common_number
+            && *number < self.common_number
+        {
+            *number = self.common_number;
+            // No peek waits for it: see `grant_common`.
+            managed.granted = managed.granted.max(self.common);
+            managed.since = managed.granted;
+            managed.compact();
+        }
+        Some(managed)
     }
 
     pub fn ids(&self) -> impl Iterator<Item = GlobalId> {
@@ -219,19 +251,54 @@ impl TraceManager {
 
     /// Records that history before `frontier` may be compacted. The frontier never moves back.
     pub fn grant(&mut self, id: GlobalId, frontier: T) {
-        if let Some(managed) = self.traces.get_mut(&id) {
+        if let Some(managed) = self.get_mut(id) {
             managed.granted = managed.granted.max(frontier);
             self.uncompacted.insert(id);
         }
+    }
+
+    /// Grants `frontier` to all exports that follow common grants, but each of the `exceptions` its own.
+    /// `awaited`: the exports for which peeks wait. Other idle exports without history are not visited.
+    pub fn grant_common(
+        &mut self,
+        frontier: T,
+        exceptions: &[(GlobalId, T)],
+        awaited: impl Iterator<Item = GlobalId>,
+    ) {
+        if frontier < self.common {
+            // The CLUSTER's log was lost. Workers must agree on `granted`, whichever exports they have used.
+            for id in Vec::from_iter(self.ids()) {
+                self.get_mut(id);
+            }
+        }
+        self.with_history
+            .retain(|id| self.traces.get(id).is_some_and(Managed::has_history));
+        let eager = awaited.chain(self.with_history.iter().copied());
+        let mut grants: BTreeMap<GlobalId, T> = eager.map(|id| (id, frontier)).collect();
+        grants.extend(exceptions.iter().copied());
+        let next = self.common_number + 1;
+        for (id, frontier) in grants {
+            if let Some(number) = self.get_mut(id).and_then(|of| of.common_number.as_mut()) {
+                *number = next;
+                self.grant(id, frontier);
+            }
+        }
+        (self.common, self.common_number) = (frontier, next);
+    }
+
+    /// Called when the dataflow of these exports becomes idle.
+    pub fn note_idle(&mut self, exports: &[GlobalId]) {
+        self.allow_merging(exports);
+        self.with_history.extend(exports);
     }
 
     /// Checks that every arrangement that the dataflow reads exists and is readable at `as_of`.
     ///
     /// It compares with the granted frontier, not with the applied one, because only the former is
     /// the same on all workers.
-    pub fn check_imports(&self, dataflow: &Dataflow, as_of: T) -> Result<(), RenderError> {
+    pub fn check_imports(&mut self, dataflow: &Dataflow, as_of: T) -> Result<(), RenderError> {
         for id in dataflow.indexes.keys() {
-            let managed = self.traces.get(id).ok_or(RenderError::UnknownIndex(*id))?;
+            let managed = self.get_mut(*id).ok_or(RenderError::UnknownIndex(*id))?;
             if as_of < managed.granted {
                 return Err(RenderError::IndexNotReadable {
                     index: *id,

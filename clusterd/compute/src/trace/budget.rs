@@ -9,10 +9,12 @@
 
 use super::files::DataflowFiles;
 use super::job_queue::{JobKind, JobQueue, Task};
+use super::usage_changes::ChangeSignal;
 use crate::sync::lock;
 use parts::Store;
 use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::rc::{Rc, Weak};
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
@@ -124,7 +126,11 @@ impl Drop for PauseGuard {
 pub struct WorkerBudget {
     storage: Arc<ViewStorage>,
     backpressure: Arc<Backpressure>,
-    accounts: RefCell<Vec<Weak<Account>>>,
+    /// By their numbers, which are in the order of creation.
+    accounts: RefCell<BTreeMap<u64, Weak<Account>>>,
+    /// The numbers of the accounts that have state on disk.
+    on_disk: RefCell<BTreeSet<u64>>,
+    last_number: Cell<u64>,
     used_bytes: Cell<usize>,
     /// This worker's part of `ViewStorage::used_bytes`.
     reported_bytes: Cell<usize>,
@@ -139,6 +145,8 @@ impl WorkerBudget {
             storage: Arc::clone(storage),
             backpressure: Arc::clone(backpressure),
             accounts: RefCell::default(),
+            on_disk: RefCell::default(),
+            last_number: Cell::new(0),
             used_bytes: Cell::new(0),
             reported_bytes: Cell::new(0),
             allowance_bytes: Cell::new(storage.budget_bytes.load(Relaxed)),
@@ -186,7 +194,7 @@ impl WorkerBudget {
 
     fn evict(&self, excess_bytes: usize, bytes_min: usize) {
         let (mut candidates, mut freed) = (vec![], 0);
-        for account in self.accounts.borrow().iter().filter_map(Weak::upgrade) {
+        for account in self.accounts.borrow().values().filter_map(Weak::upgrade) {
             freed += account.usage().writing_bytes;
             if account.usage().evictable_bytes > bytes_min {
                 candidates.push(account);
@@ -207,12 +215,12 @@ impl WorkerBudget {
     /// Activates the operators that have state on disk: it may fit into memory again, or be due for
     /// compaction.
     pub fn revisit(&self) {
-        let mut accounts = self.accounts.borrow_mut();
-        accounts.retain(|account| account.strong_count() > 0);
-        let accounts = accounts.iter().filter_map(Weak::upgrade);
-        accounts
-            .filter(|account| account.usage().disk_bytes > 0)
-            .for_each(|account| account.activate());
+        let accounts = self.accounts.borrow();
+        for number in &*self.on_disk.borrow() {
+            if let Some(account) = accounts.get(number).and_then(Weak::upgrade) {
+                account.activate();
+            }
+        }
     }
 }
 
@@ -240,6 +248,9 @@ pub struct Usage {
 
 /// The usage of one owner of state, and the worker's request to lower it.
 pub struct Account {
+    /// Its key in the budget, if it has one.
+    number: u64,
+    changed: ChangeSignal,
     usage: Cell<Usage>,
     must_evict: Cell<bool>,
     /// With the owner's operator. `None`: the state stays in memory.
@@ -247,14 +258,26 @@ pub struct Account {
 }
 
 impl Account {
-    pub(super) fn new(budget: Option<(Rc<WorkerBudget>, Activator)>) -> Rc<Account> {
+    pub(super) fn new(
+        budget: Option<(Rc<WorkerBudget>, Activator)>,
+        changed: ChangeSignal,
+    ) -> Rc<Account> {
+        let number = budget.as_ref().map_or(0, |(budget, _)| {
+            budget.last_number.update(|last| last + 1);
+            budget.last_number.get()
+        });
         let account = Rc::new(Account {
+            number,
+            changed,
             usage: Cell::default(),
             must_evict: Cell::new(false),
             budget,
         });
         if let Some(budget) = account.budget() {
-            budget.accounts.borrow_mut().push(Rc::downgrade(&account));
+            budget
+                .accounts
+                .borrow_mut()
+                .insert(number, Rc::downgrade(&account));
         }
         account
     }
@@ -264,11 +287,21 @@ impl Account {
     }
 
     pub fn set(&self, usage: Usage) {
-        let before = self.usage.replace(usage).memory_bytes;
-        if let Some(budget) = self.budget() {
-            budget
-                .used_bytes
-                .update(|used| used - before + usage.memory_bytes);
+        let before = self.usage.replace(usage);
+        if (before.memory_bytes, before.disk_bytes) == (usage.memory_bytes, usage.disk_bytes) {
+            return;
+        }
+        self.changed.raise();
+        let Some(budget) = self.budget() else {
+            return;
+        };
+        budget
+            .used_bytes
+            .update(|used| used - before.memory_bytes + usage.memory_bytes);
+        if usage.disk_bytes > 0 {
+            budget.on_disk.borrow_mut().insert(self.number);
+        } else if before.disk_bytes > 0 {
+            budget.on_disk.borrow_mut().remove(&self.number);
         }
     }
 
@@ -313,5 +346,8 @@ impl Account {
 impl Drop for Account {
     fn drop(&mut self) {
         self.set(Usage::default());
+        if let Some(budget) = self.budget() {
+            budget.accounts.borrow_mut().remove(&self.number);
+        }
     }
 }

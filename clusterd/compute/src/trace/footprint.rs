@@ -5,7 +5,8 @@
 use super::budget::{Account, Usage, WorkerBudget};
 use super::files::DataflowFiles;
 use super::registry::TraceRegistry;
-use repr::SqlError;
+use super::usage_changes::{ChangeSignal, UsageChanges};
+use repr::{GlobalId, SqlError};
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -20,6 +21,21 @@ pub struct Footprint {
     registry: Rc<TraceRegistry>,
     budget: Option<Rc<WorkerBudget>>,
     files: Option<Arc<DataflowFiles>>,
+    changed: ChangeSignal,
+}
+
+/// The bytes of an operator's state that has no [`Account`].
+pub struct Gauge {
+    bytes: Rc<Cell<usize>>,
+    changed: ChangeSignal,
+}
+
+impl Gauge {
+    pub fn set(&self, bytes: usize) {
+        if self.bytes.replace(bytes) != bytes {
+            self.changed.raise();
+        }
+    }
 }
 
 thread_local! {
@@ -90,11 +106,22 @@ impl Footprint {
         self.of_query
     }
 
-    pub(super) fn add_account(&self, account: &Rc<Account>) {
-        self.inner
-            .borrow_mut()
-            .accounts
-            .push(Rc::downgrade(account));
+    /// Has the dataflow listed in `changes` whenever its bytes change.
+    pub fn report_changes(&self, changes: &UsageChanges, id: GlobalId) {
+        self.changed.connect(changes, id);
+    }
+
+    /// Has the dataflow listed although its bytes may be the same.
+    pub fn note_change(&self) {
+        self.changed.raise();
+    }
+
+    /// An account for state that can move to disk if it has an `activator`.
+    pub(super) fn new_account(&self, activator: Option<Activator>) -> Rc<Account> {
+        let account = Account::new(self.budget.clone().zip(activator), self.changed.clone());
+        let accounts = &mut self.inner.borrow_mut().accounts;
+        accounts.push(Rc::downgrade(&account));
+        account
     }
 
     pub(super) fn add_activator(&self, activator: Activator) {
@@ -139,10 +166,11 @@ impl Footprint {
     }
 
     /// A gauge of bytes that an operator sets.
-    pub fn new_gauge(&self) -> Rc<Cell<usize>> {
-        let gauge = Rc::new(Cell::new(0));
-        self.inner.borrow_mut().gauges.push(Rc::downgrade(&gauge));
-        gauge
+    pub fn new_gauge(&self) -> Gauge {
+        let bytes = Rc::new(Cell::new(0));
+        self.inner.borrow_mut().gauges.push(Rc::downgrade(&bytes));
+        let changed = self.changed.clone();
+        Gauge { bytes, changed }
     }
 
     /// Where operators count groups whose input is inconsistent.

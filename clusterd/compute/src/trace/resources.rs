@@ -64,9 +64,7 @@ impl Resources {
 
     pub fn new_account(&self) -> Rc<Account> {
         let activator = self.operator.as_ref().map(|of| of.activator.clone());
-        let account = Account::new(self.footprint.budget().cloned().zip(activator));
-        self.footprint.add_account(&account);
-        account
+        self.footprint.new_account(activator)
     }
 
     /// Makes a trace a part of checkpoints; `batches` returns those that it has at the moment. Also

@@ -109,6 +109,10 @@ impl ActiveSet {
         self.active.insert(running.dataflow, running.id);
     }
 
+    pub fn contains(&self, running: &Running) -> bool {
+        self.active.contains_key(&running.dataflow)
+    }
+
     pub fn is_empty(&self) -> bool {
         self.active.is_empty()
     }
@@ -175,7 +179,8 @@ impl ComputeWorker {
                 return true;
             }
             running.activity.set_idle();
-            self.traces.allow_merging(&running.exports);
+            self.traces.note_idle(&running.exports);
+            running.footprint.note_change();
             self.report.include(&running.exports);
             false
         });

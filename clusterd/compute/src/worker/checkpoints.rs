@@ -7,12 +7,21 @@ use super::last::{is_complete, is_temporary};
 use super::{ComputeWorker, Running};
 use crate::checkpoint::CheckpointMember;
 use crate::sync::lock;
+use repr::GlobalId;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A dataflow that has read fewer rows, and keeps fewer bytes, is built again in a moment.
 const COSTLY_ROWS: u64 = 500_000;
 const COSTLY_BYTES: u64 = 16 << 20;
+
+/// What saves a worker from examining all its dataflows each time that it is asked for the members.
+#[derive(Default)]
+pub struct Candidates {
+    costly: BTreeSet<GlobalId>,
+    /// No dataflow has changed since the members were published.
+    are_published: bool,
+}
 
 impl Running {
     /// Judged by this worker's share.
@@ -26,14 +35,35 @@ impl Running {
 }
 
 impl ComputeWorker {
+    /// Called for each dataflow that has changed or been dropped.
+    pub(super) fn note_for_checkpoints(&mut self, id: GlobalId) {
+        if !self.is_reporter() {
+            return;
+        }
+        self.candidates.are_published = false;
+        let is_costly = |running: &Running| {
+            self.shared.config.checkpoints_all || running.is_costly(self.timely.peers() as u64)
+        };
+        if self.dataflows.get(&id).is_some_and(is_costly) {
+            self.candidates.costly.insert(id);
+        } else {
+            self.candidates.costly.remove(&id);
+        }
+    }
+
     /// Publishes the dataflows that are worth a checkpoint: costly ones, their importers, and all that
     /// these import.
     pub(super) fn list_checkpoint_members(&mut self) {
-        if !self.is_reporter() || self.traces.budget().is_none() {
+        if !self.is_reporter() || self.traces.budget().is_none() || self.candidates.are_published {
             return;
         }
         // A worker without dataflows sleeps without a limit, so it must publish the empty list now.
         if !self.shared.wants_members.swap(false, Relaxed) && !self.dataflows.is_empty() {
+            return;
+        }
+        self.candidates.are_published = self.is_initialized;
+        if self.candidates.costly.is_empty() {
+            *lock(&self.shared.checkpoint_members) = self.is_initialized.then(Vec::new);
             return;
         }
         let mut by_age: Vec<&Running> = self.dataflows.values().collect();
@@ -47,8 +77,7 @@ impl ComputeWorker {
                 && is_complete(running, &mut self.traces)
             {
                 possible.insert(running.id);
-                if self.shared.config.checkpoints_all
-                    || running.is_costly(self.timely.peers() as u64)
+                if self.candidates.costly.contains(&running.id)
                     || imports().any(|import| chosen.contains(import))
                 {
                     chosen.insert(running.id);

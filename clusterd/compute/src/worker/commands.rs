@@ -1,9 +1,11 @@
 //! Commands from the CLUSTER's leader.
 
 use super::active::Dependencies;
+use super::last::is_temporary;
 use super::peers::on_this_node;
 use super::tables::Source;
 use super::{ComputeWorker, Running};
+use crate::data::types::T;
 use crate::mailbox::{RoutedCommand, Snapshots};
 use crate::operator::activity::Activity;
 use crate::operator::floor::{Floor, ImporterFloors};
@@ -46,10 +48,15 @@ impl ComputeWorker {
                 id,
                 frontier: Some(frontier),
             } => {
-                for export in self.dataflows.get(id).map_or(vec![], |r| r.exports.clone()) {
+                for export in self.exports_of(*id) {
                     self.traces.grant(export, *frontier);
+                    self.report.repeat_if_idle(export);
                 }
             }
+            Command::AllowCommonCompaction {
+                frontier,
+                exceptions,
+            } => self.allow_common_compaction(*frontier, exceptions),
             Command::AllowCompaction { id, frontier: None } => self.drop_dataflow(*id),
             Command::CancelPeek { id } => self.peeks.cancel(*id, &self.mailbox),
             Command::InitializationComplete => {
@@ -57,8 +64,26 @@ impl ComputeWorker {
                 self.start_resumed();
             }
         }
-        self.report.note_command();
+        self.accounting.note_command();
         self.processed = self.processed.max(numbered.seq);
+    }
+
+    fn exports_of(&self, id: GlobalId) -> Vec<GlobalId> {
+        let running = self.dataflows.get(&id);
+        running.map_or(vec![], |running| running.exports.clone())
+    }
+
+    fn allow_common_compaction(&mut self, frontier: T, exceptions: &[(GlobalId, T)]) {
+        let mut by_export = vec![];
+        for (id, frontier) in exceptions {
+            for export in self.exports_of(*id) {
+                by_export.push((export, *frontier));
+                self.report.repeat_if_idle(export);
+            }
+        }
+        self.traces
+            .grant_common(frontier, &by_export, self.peeks.awaited());
+        self.report.use_common_frontiers(self.traces.ids());
     }
 
     fn hello(&mut self, seq: u64) {
@@ -111,6 +136,9 @@ impl ComputeWorker {
             .get(&id)
             .is_some_and(|running| running.hash == hash)
         {
+            for export in self.exports_of(id) {
+                self.report.repeat_if_idle(export);
+            }
             return;
         }
         self.drop_dataflow(id);
@@ -252,6 +280,9 @@ impl ComputeWorker {
                         as_of,
                         resumed_at,
                     );
+                    if !is_temporary(dataflow) {
+                        self.traces.follow_common_grants(export);
+                    }
                     exports.push(export);
                 }
                 BuiltExport::Subscribe(sink) => subscribes.push(sink),
@@ -292,6 +323,7 @@ impl ComputeWorker {
                 peers.request_failure(&running, error);
             }
         }
+        self.accounting.track(&running);
         self.active.insert(&running);
         self.dataflows.insert(id, running);
         Ok(())
@@ -316,7 +348,7 @@ impl ComputeWorker {
             self.report.dropped(export);
         }
         running.subscribes.clear();
-        self.write_off(&running.footprint);
+        self.write_off(&running);
         running.wanted.give_up();
         self.retired.push(running);
         self.end_retired();

@@ -55,6 +55,11 @@ impl Peeks {
             .and_then(|tasks| tasks.iter().map(|task| task.peek.ts).min())
     }
 
+    /// The exports for which accepted peeks wait.
+    pub fn awaited(&self) -> impl Iterator<Item = GlobalId> {
+        self.waiting.keys().copied()
+    }
+
     pub fn refuse_all(&mut self, refusal: Refusal) {
         let waiting = std::mem::take(&mut self.waiting).into_values().flatten();
         for task in self

@@ -8,6 +8,7 @@ mod catching_up;
 mod counting_clock;
 #[path = "../support/engine.rs"]
 mod engine;
+mod idle;
 #[path = "../support/lir.rs"]
 mod lir;
 mod memory;

@@ -231,6 +231,10 @@ pub struct ReplicaReports {
     pub inventories: Vec<Vec<InventoryEntry>>,
     pub subscribed: Vec<(GlobalId, SubscribeBatch)>,
     pub bytes: u64,
+    /// The exports whose uppers follow that of the tables.
+    pub idle: std::collections::BTreeSet<GlobalId>,
+    /// How many exports the reports of common frontiers have named, in total.
+    pub named: usize,
 }
 
 pub struct Engine {
@@ -309,6 +313,25 @@ impl Engine {
                     for (id, since, upper) in frontiers {
                         heard.uppers.insert(id, upper);
                         heard.sinces.insert(id, since);
+                    }
+                }
+                Response::CommonFrontiers {
+                    frontiers,
+                    idle,
+                    tables_upper,
+                    arrangement_bytes,
+                    ..
+                } => {
+                    heard.bytes = arrangement_bytes;
+                    heard.named += frontiers.len();
+                    for (id, since, upper) in frontiers {
+                        heard.uppers.insert(id, upper);
+                        heard.sinces.insert(id, since);
+                        heard.idle.remove(&id);
+                    }
+                    heard.idle.extend(idle);
+                    for id in heard.idle.clone() {
+                        heard.uppers.insert(id, Some(tables_upper));
                     }
                 }
                 Response::DataflowFailed { id, error, .. } => heard.failed.push((id, error)),

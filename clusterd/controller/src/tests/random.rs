@@ -8,7 +8,7 @@
 //! holds must advance.
 
 use crate::log::{Entry, LogState};
-use crate::{Action, Config, Controller, Desired, Event, ReadHold};
+use crate::{Action, Config, Controller, Desired, DesiredChanges, Event, Grants, ReadHold};
 use plan::Mfp;
 use plan::lir::{Dataflow, Export, ExportKind, SourceImport};
 use plan::mir::Id;
@@ -26,6 +26,8 @@ const SHARDS: u64 = 3;
 #[derive(Clone, Debug)]
 enum Step {
     Time(u64),
+    /// The feature level rises, so that leaders propose common grants.
+    Upgrade,
     /// Creates or replans a dataflow over some of the shards.
     Want(u64, u8),
     Unwant(u64),
@@ -54,6 +56,7 @@ fn step() -> impl Strategy<Value = Step> {
         6 => (1..30u64).prop_map(Step::Time),
         2 => (1..5u64, 1..8u8).prop_map(|(id, shards)| Step::Want(id, shards)),
         1 => (1..5u64).prop_map(Step::Unwant),
+        1 => Just(Step::Upgrade),
         6 => node.clone().prop_map(Step::Sync),
         6 => node.clone().prop_map(Step::Log),
         2 => node.clone().prop_map(Step::Elect),
@@ -73,6 +76,7 @@ fn step() -> impl Strategy<Value = Step> {
 struct Node {
     controller: Controller,
     log_applied: usize,
+    allows_common_grant: bool,
     last_ts: Timestamp,
 }
 
@@ -104,6 +108,7 @@ struct HeldPeek {
 }
 
 struct World {
+    is_upgraded: bool,
     last_ts: Timestamp,
     wanted: BTreeMap<GlobalId, Desired>,
     /// How often the dataflow of each slot was dropped.
@@ -166,9 +171,11 @@ impl World {
                 retry_ticks_max: 4,
             }),
             log_applied: 0,
+            allows_common_grant: false,
             last_ts: 0,
         };
         let mut world = World {
+            is_upgraded: false,
             last_ts: 100,
             wanted: BTreeMap::new(),
             dropped: BTreeMap::new(),
@@ -221,7 +228,7 @@ impl World {
                 }
                 // Proposals of a deposed leader, which may not know that it was deposed, are never
                 // committed.
-                Action::ProposeGrants(grants) if in_office => self.commit(Entry::Grants(grants)),
+                Action::ProposeGrants(grants) if in_office => self.commit(Entry::granting(&grants)),
                 Action::ProposeCheckpoints { .. } => unreachable!("these replicas report none"),
                 Action::ForgetGrants(ids) if in_office => self.commit(Entry::Forget(ids)),
                 Action::ProposeGrants(_) | Action::ForgetGrants(_) => {}
@@ -239,6 +246,7 @@ impl World {
     fn step(&mut self, step: Step) {
         match step {
             Step::Time(us) => self.last_ts += us,
+            Step::Upgrade => self.is_upgraded = true,
             Step::Want(slot, shards) => self.want(self.id(slot), shards),
             Step::Unwant(slot) => self.unwant(slot),
             Step::Sync(node) => self.sync(node),
@@ -257,6 +265,7 @@ impl World {
                         last_ts,
                         oldest_lease: None,
                         retained: BTreeMap::new(),
+                        allows_common_grant: self.nodes[node].allows_common_grant,
                     },
                 );
             }
@@ -366,9 +375,16 @@ impl World {
 
     fn sync(&mut self, node: usize) {
         self.nodes[node].last_ts = self.last_ts;
-        let (holds, dataflows) = (self.holds.clone(), self.wanted.clone());
+        self.nodes[node].allows_common_grant = self.is_upgraded;
+        let known = self.nodes[node].controller.desired();
+        let ids = known.ids().chain(self.wanted.keys().copied());
+        let changes: DesiredChanges = ids
+            .filter(|id| known.get(id) != self.wanted.get(id))
+            .map(|id| (id, self.wanted.get(&id).cloned()))
+            .collect();
+        let holds = self.holds.clone();
         self.event(node, Event::HoldsApplied { holds });
-        self.event(node, Event::CatalogChanged { dataflows });
+        self.event(node, Event::CatalogChanged { changes });
     }
 
     fn apply_log(&mut self, node: usize, most: usize) {
@@ -385,9 +401,16 @@ impl World {
             {
                 self.event(node, Event::LostLeadership);
             }
-            if let Entry::Grants(grants) = entry {
-                self.event(node, Event::GrantCommitted { grants });
-            }
+            let grants = match entry {
+                Entry::Grants(individual) => Grants::new(0, individual),
+                Entry::CommonGrant { common, individual } => Grants::new(common, individual),
+                Entry::Forget(_)
+                | Entry::Lease { .. }
+                | Entry::ExpireLease { .. }
+                | Entry::Acts { .. }
+                | Entry::Checkpoints { .. } => continue,
+            };
+            self.event(node, Event::GrantCommitted { grants });
         }
     }
 
@@ -457,6 +480,16 @@ impl World {
             }
             Command::AllowCompaction { id, frontier } => {
                 self.compact(replica, epoch, id, frontier);
+                None
+            }
+            Command::AllowCommonCompaction {
+                frontier,
+                exceptions,
+            } => {
+                let grants = Grants::new(frontier, exceptions.into_iter().collect());
+                for id in Vec::from_iter(self.replicas[replica].flows.keys().copied()) {
+                    self.compact(replica, epoch, id, Some(grants.of(id)));
+                }
                 None
             }
             Command::InitializationComplete => {
@@ -554,7 +587,7 @@ impl World {
             return;
         };
         let wanted = self.wanted.contains_key(&id);
-        let granted = self.committed.grants.get(&id).copied().unwrap_or(0);
+        let granted = self.committed.grants.of(id);
         assert!(
             frontier <= granted || !wanted,
             "{id} forgets up to {frontier}, granted is {granted}"
@@ -574,13 +607,7 @@ impl World {
 
     fn check(&self) {
         for (id, desired) in &self.wanted {
-            let from = self
-                .committed
-                .grants
-                .get(id)
-                .copied()
-                .unwrap_or(0)
-                .max(desired.as_of);
+            let from = self.committed.grants.of(*id).max(desired.as_of);
             for shard in crate::desired::shards(&desired.dataflow) {
                 assert!(
                     self.holds[&shard] <= from,

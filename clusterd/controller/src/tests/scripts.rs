@@ -1,6 +1,6 @@
 //! Scripts in `tests/scripts`, one per property: events, and the controller's actions.
 
-use crate::{Action, Config, Controller, Desired, Event, Next, PeekAttempt, ReadHold};
+use crate::{Action, Config, Controller, Desired, Event, Grants, Next, PeekAttempt, ReadHold};
 use goldenscript::Context;
 use plan::Mfp;
 use plan::lir::{Dataflow, Export, ExportKind, IndexImport, SourceImport};
@@ -20,7 +20,7 @@ const READ_WINDOW_US: u64 = 10;
 
 struct Runner {
     controller: Controller,
-    wanted: BTreeMap<GlobalId, Desired>,
+    allows_common_grant: bool,
     holds: BTreeMap<String, ReadHold>,
     asking: PeekAttempt,
 }
@@ -34,7 +34,7 @@ impl Runner {
         });
         Runner {
             controller,
-            wanted: BTreeMap::new(),
+            allows_common_grant: false,
             holds: BTreeMap::new(),
             asking: PeekAttempt::new(vec![]),
         }
@@ -155,6 +155,13 @@ fn show(action: &Action) -> String {
                     frontier: Some(frontier),
                 } => format!("AllowCompaction {} {frontier}", id.0),
                 Command::AllowCompaction { id, frontier: None } => format!("Drop {}", id.0),
+                Command::AllowCommonCompaction {
+                    frontier,
+                    exceptions,
+                } => {
+                    let exceptions = pairs(exceptions.iter().map(|(k, v)| (k.0, *v)).collect());
+                    format!("AllowCommonCompaction {frontier}{exceptions}")
+                }
                 Command::CancelPeek { id } => format!("CancelPeek {}", id.0),
                 Command::InitializationComplete => "InitializationComplete".to_owned(),
             };
@@ -164,8 +171,12 @@ fn show(action: &Action) -> String {
             )
         }
         Action::ProposeGrants(grants) => format!(
-            "propose grants{}",
-            pairs(grants.iter().map(|(k, v)| (k.0, *v)).collect())
+            "propose grants{}{}",
+            match grants.common() {
+                0 => String::new(),
+                common => format!(" common={common}"),
+            },
+            pairs(grants.individual().iter().map(|(k, v)| (k.0, *v)).collect())
         ),
         Action::ProposeCheckpoints { replica, times } => {
             format!("propose checkpoints of {replica}: {times:?}")
@@ -260,24 +271,47 @@ impl goldenscript::Runner for Runner {
                     types: vec![],
                 };
                 let dataflow = dataflow(id, &shards, &imports, kind, None);
-                self.wanted.insert(
-                    GlobalId(id),
-                    Desired {
-                        hash,
-                        dataflow,
-                        as_of,
-                    },
-                );
-                self.step(Event::CatalogChanged {
-                    dataflows: self.wanted.clone(),
-                })
+                let desired = Desired {
+                    hash,
+                    dataflow,
+                    as_of,
+                };
+                let changes = [(GlobalId(id), Some(desired))].into();
+                self.step(Event::CatalogChanged { changes })
             }
             // unwant ID: removes it from the catalog.
             "unwant" => {
-                self.wanted.remove(&GlobalId(number(&mut args)?));
-                self.step(Event::CatalogChanged {
-                    dataflows: self.wanted.clone(),
-                })
+                let changes = [(GlobalId(number(&mut args)?), None)].into();
+                self.step(Event::CatalogChanged { changes })
+            }
+            // upgrade: all nodes know the common grant.
+            "upgrade" => {
+                self.allows_common_grant = true;
+                String::new()
+            }
+            // uppers: what system relations show.
+            "uppers" => {
+                let all = self.controller.frontiers().all().into_iter();
+                all.map(|(id, of)| format!("{}: {}\n", id.0, show_upper(of.upper)))
+                    .collect()
+            }
+            // idle REPLICA TABLES_UPPER [ID]...: these exports have become idle.
+            "idle" => {
+                let (replica, epoch) = (ReplicaId(number(&mut args)?), self.epoch(&mut args)?);
+                let tables_upper = number(&mut args)?;
+                let mut idle = vec![];
+                while let Some(id) = args.next_pos() {
+                    idle.push(GlobalId(id.parse()?));
+                }
+                let frontier = |id: &GlobalId| (*id, tables_upper - 1, Some(tables_upper));
+                let response = Response::CommonFrontiers {
+                    epoch,
+                    frontiers: idle.iter().map(frontier).collect(),
+                    idle,
+                    tables_upper,
+                    arrangement_bytes: 0,
+                };
+                self.step(Event::Response { replica, response })
             }
             "lead" => {
                 let term = args.take_key("term").ok_or("term is missing")?.parse()?;
@@ -365,7 +399,9 @@ impl goldenscript::Runner for Runner {
                     response: Response::Subscribe { epoch, id, batch },
                 })
             }
+            // grant [common=N] [ID=N]...
             "grant" => {
+                let common = args.take_key("common").unwrap_or("0").parse()?;
                 let pairs = args
                     .next_key()
                     .into_iter()
@@ -375,6 +411,7 @@ impl goldenscript::Runner for Runner {
                 for (id, ts) in pairs {
                     grants.insert(GlobalId(id.parse()?), ts.parse()?);
                 }
+                let grants = Grants::new(common, grants);
                 self.step(Event::GrantCommitted { grants })
             }
             "holds" => {
@@ -396,6 +433,7 @@ impl goldenscript::Runner for Runner {
                     last_ts,
                     oldest_lease,
                     retained,
+                    allows_common_grant: self.allows_common_grant,
                 })
             }
             // limit: the MEMORY LIMIT has changed.

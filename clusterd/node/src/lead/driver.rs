@@ -10,23 +10,22 @@ use super::member::GrantSubscriber;
 use super::queue::SubscribeQueue;
 use super::{Shared, orders};
 use crate::named;
+use catalog::Catalog;
 use controller::log::Entry;
-use controller::{Action, Config, Controller, Desired, Event, ExportFrontier, Hydration, ReadHold};
+use controller::{Action, Config, Controller, DesiredChanges, Event, Grants, Hydration, ReadHold};
 use fault_injection::Bug;
 use host::TaskHandle;
 use host::metrics::BusyMeter;
-use parking_lot::Mutex;
 use plan::Dataflow;
 use protocol::{Epoch, PeekId, Response};
 use raft::GroupStatus;
-use repr::{ClusterId, GlobalId, ReplicaId, ShardId, SqlError, Timestamp};
+use repr::{ClusterId, Feature, GlobalId, ReplicaId, ShardId, SqlError, Timestamp};
 use state::State;
 use state::command::Command;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use storage::Listener;
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// Interval at which grants and holds are advanced.
@@ -67,7 +66,7 @@ pub enum LeadEvent {
     /// The leader of `term` has committed grants.
     Granted {
         term: u64,
-        grants: BTreeMap<GlobalId, Timestamp>,
+        grants: Grants,
     },
     /// The catalog version to act on has been committed; `None`: that has failed.
     Intended {
@@ -101,7 +100,7 @@ impl LeadEvents {
         self.0.send(event).is_ok()
     }
 
-    pub fn granted(&self, term: u64, grants: BTreeMap<GlobalId, Timestamp>) {
+    pub fn granted(&self, term: u64, grants: Grants) {
         self.send(LeadEvent::Granted { term, grants });
     }
 }
@@ -136,11 +135,11 @@ pub(super) async fn lead(
         connected: BTreeMap::new(),
         events,
         group: group.clone(),
-        frontiers: Arc::clone(&lead.frontiers),
         failures: Arc::clone(&lead.failures),
         seen,
         owners: BTreeMap::new(),
-        desired: BTreeMap::new(),
+        catalog: Arc::default(),
+        catalog_ts: 0,
         intended: None,
         holds: BTreeMap::new(),
         moving: None,
@@ -180,13 +179,16 @@ struct Driver {
     connected: BTreeMap<ReplicaId, (u64, Commands)>,
     events: LeadEvents,
     group: ClusterGroup,
-    frontiers: Arc<Mutex<BTreeMap<GlobalId, ExportFrontier>>>,
     failures: Failures,
     seen: watch::Sender<ControllerProgress>,
     owners: BTreeMap<GlobalId, Owner>,
-    desired: BTreeMap<GlobalId, Desired>,
-    /// The next set of dataflows for the replicas, until its catalog version is committed.
-    intended: Option<DesiredDataflows>,
+    /// The catalog whose dataflows the controller has.
+    catalog: Arc<Catalog>,
+    /// The last timestamp at which `catalog` is known to have been current. Dataflows that the controller
+    /// does not have yet begin after it.
+    catalog_ts: Timestamp,
+    /// The next catalog for the controller, until its version is committed.
+    intended: Option<CatalogUpdate>,
     holds: BTreeMap<ShardId, Timestamp>,
     /// The task that changes the members of the group.
     moving: Option<TaskHandle>,
@@ -212,27 +214,14 @@ fn is_busy(task: &Option<TaskHandle>) -> bool {
     task.as_ref().is_some_and(|task| !task.is_finished())
 }
 
-/// The desired dataflows of a newer catalog version.
-struct DesiredDataflows {
-    catalog_version: u64,
-    desired: BTreeMap<GlobalId, Desired>,
+/// A newer catalog, and how its dataflows differ from the controller's.
+struct CatalogUpdate {
+    catalog: Arc<Catalog>,
+    /// The last timestamp of the state that had the catalog.
+    last_ts: Timestamp,
+    changes: DesiredChanges,
     /// Proposed, but neither committed nor refused yet.
     proposed: bool,
-}
-
-/// Whether both contain the same dataflows with the same plans.
-fn are_same(a: &BTreeMap<GlobalId, Desired>, b: &BTreeMap<GlobalId, Desired>) -> bool {
-    let plans = |desired: &BTreeMap<GlobalId, Desired>| {
-        let plans = desired.iter().map(|(id, desired)| (*id, desired.hash));
-        plans.collect::<Vec<_>>()
-    };
-    plans(a) == plans(b)
-}
-
-/// The lead depends on the catalog and the holds. Frequent writes change neither; they have a
-/// timestamp, while changes of holds do not.
-fn concerns_lead(changes: &state::Changes) -> bool {
-    changes.catalog_changed || changes.ts.is_none()
 }
 
 impl Driver {
@@ -242,12 +231,12 @@ impl Driver {
         mut events: mpsc::UnboundedReceiver<LeadEvent>,
         stop: &mut watch::Receiver<bool>,
     ) -> Driver {
-        let (_, mut listener) = self.shared.env.storage().listen_for(concerns_lead);
+        let storage = self.shared.env.storage();
+        let (_, mut listener) = storage.listen_for(|changes| changes.catalog_changed);
         let mut wanted = self.site.wanted();
         let mut status = self.group.status();
         self.follow_holds(&state);
-        let desired = self.desired_by(&state);
-        self.instruct(state.catalog().version, desired);
+        self.instruct(self.update_to(&state));
         // Holding the state would pin its rows in memory, and its parts on all disks, for the whole
         // term.
         drop(state);
@@ -279,7 +268,10 @@ impl Driver {
                     self.keep_links(&wanted);
                     self.keep_members(&wanted);
                 }
-                () = listener.wait() => self.drain_state(&mut listener),
+                () = listener.wait() => {
+                    drop(listener.drain());
+                    self.follow_state();
+                }
                 _ = events.recv_many(&mut batch, EVENTS_PER_TURN) => {
                     for event in batch.drain(..) {
                         if !self.over {
@@ -290,13 +282,18 @@ impl Driver {
                 () = &mut tick => {
                     tick = clock.sleep(TICK);
                     let view = self.shared.env.storage().view();
-                    let last_ts = view.last_ts();
+                    self.follow_holds(&view);
+                    if view.catalog().version == self.catalog.version {
+                        self.catalog_ts = view.last_ts();
+                    }
+                    let allows_common_grant = view.catalog().level.has(Feature::CommonFrontiers);
                     let limit = memory_limit(&view, self.site.cluster);
-                    let retained = controller::desired::retained(&view, &self.desired);
+                    let retained = controller::desired::retained(&view, self.controller.desired());
                     self.hold_for_checkpoints(&view);
                     drop(view);
                     let oldest_lease = self.oldest_lease();
-                    self.step(Event::Tick { last_ts, oldest_lease, retained });
+                    let last_ts = self.catalog_ts;
+                    self.step(Event::Tick { last_ts, oldest_lease, retained, allows_common_grant });
                     if std::mem::replace(&mut self.memory_limit, limit) != limit {
                         self.step(Event::LimitChanged);
                     }
@@ -343,7 +340,7 @@ impl Driver {
                 self.propose_checkpoints(replica, vec![]);
             }
         }
-        let holds = controller::checkpoints::holds(state, &self.desired, &all);
+        let holds = controller::checkpoints::holds(state, self.controller.desired(), &all);
         self.step(Event::CheckpointHolds { holds });
     }
 
@@ -416,45 +413,22 @@ impl Driver {
         self.moving = Some(spawn.spawn("cluster-members", Box::pin(change)));
     }
 
-    fn drain_state(&mut self, listener: &mut Listener) {
-        let changed = listener.drain().iter().any(|event| match event {
-            storage::Event::Changes(changes) => changes.catalog_changed,
-            storage::Event::Jump(_) => true,
-        });
-        let state = self.shared.env.storage().view();
-        let holds_moved = state
-            .holds()
-            .inputs()
-            .get(&self.site.cluster)
-            .is_some_and(|hold| hold.frontiers != self.holds);
-        if changed || holds_moved {
-            self.follow_state();
-        }
-    }
-
     /// Adopts the current holds and catalog of ENV's state.
     fn follow_state(&mut self) {
         let state = self.shared.env.storage().view();
         self.follow_holds(&state);
-        let version = state.catalog().version;
-        if self.seen.borrow().catalog_version == version {
-            return;
-        }
-        let desired = self.desired_by(&state);
-        // Most changes of the catalog concern other CLUSTERs, or no dataflow.
-        if self.intended.is_none() && are_same(&desired, &self.desired) {
-            self.instruct(version, desired);
-            return;
-        }
         // Do not replace a proposed version: if the catalog kept changing, the replicas would never
         // be updated.
         let waits = self.intended.as_ref().is_some_and(|intent| intent.proposed);
-        if !waits {
-            self.intend(DesiredDataflows {
-                catalog_version: version,
-                desired,
-                proposed: true,
-            });
+        if waits || self.catalog.version == state.catalog().version {
+            return;
+        }
+        let update = self.update_to(&state);
+        // Most changes of the catalog concern other CLUSTERs, or no dataflow.
+        if self.intended.is_none() && self.controller.desired().keeps_plans(&update.changes) {
+            self.instruct(update);
+        } else {
+            self.intend(update);
         }
     }
 
@@ -469,21 +443,30 @@ impl Driver {
         }
     }
 
-    fn desired_by(&self, state: &State) -> BTreeMap<GlobalId, Desired> {
-        let (desired, unreadable) =
-            controller::desired::from_catalog(state.catalog(), self.site.cluster, &self.desired);
+    fn update_to(&self, state: &State) -> CatalogUpdate {
+        let (cluster, known) = (self.site.cluster, self.controller.desired());
+        let (changes, unreadable) =
+            controller::desired::changes(&self.catalog, state.catalog(), cluster, known);
         for (id, error) in unreadable {
             let item = named::item(state.catalog(), id);
             tracing::error!(item, %error, "a stored plan cannot be read by this binary");
         }
-        desired
+        CatalogUpdate {
+            catalog: Arc::clone(state.catalog()),
+            last_ts: state.last_ts(),
+            changes,
+            proposed: false,
+        }
     }
 
     /// Commits the catalog version before its dataflows are sent to replicas: a later leader with
     /// an older catalog must not send them any.
-    fn intend(&mut self, intent: DesiredDataflows) {
-        let catalog_version = intent.catalog_version;
-        self.intended = Some(intent);
+    fn intend(&mut self, intent: CatalogUpdate) {
+        let catalog_version = intent.catalog.version;
+        self.intended = Some(CatalogUpdate {
+            proposed: true,
+            ..intent
+        });
         let (group, site) = (self.group.clone(), Arc::clone(&self.site));
         let events = self.events.clone();
         let propose = async move {
@@ -500,13 +483,13 @@ impl Driver {
 
     fn intended(&mut self, committed: Option<u64>) {
         match self.intended.take() {
-            Some(intent) if committed == Some(intent.catalog_version) => {
-                self.instruct(intent.catalog_version, intent.desired);
+            Some(intent) if committed == Some(intent.catalog.version) => {
+                self.instruct(intent);
                 self.follow_state();
             }
             // The next tick retries, if this node still leads.
             Some(intent) => {
-                self.intended = Some(DesiredDataflows {
+                self.intended = Some(CatalogUpdate {
                     proposed: false,
                     ..intent
                 })
@@ -516,12 +499,16 @@ impl Driver {
     }
 
     /// Sends the replicas the desired dataflows of a committed catalog version.
-    fn instruct(&mut self, catalog_version: u64, desired: BTreeMap<GlobalId, Desired>) {
-        self.desired.clone_from(&desired);
-        self.step(Event::CatalogChanged { dataflows: desired });
-        let known = |id: &GlobalId| self.desired.contains_key(id) || self.owners.contains_key(id);
-        self.frontiers.lock().retain(|id, _| known(id));
-        self.failures.lock().retain(|id, _| known(id));
+    fn instruct(&mut self, update: CatalogUpdate) {
+        let catalog_version = update.catalog.version;
+        (self.catalog, self.catalog_ts) = (update.catalog, update.last_ts);
+        self.step(Event::CatalogChanged {
+            changes: update.changes,
+        });
+        let desired = self.controller.desired();
+        self.failures
+            .lock()
+            .retain(|id, _| desired.contains_key(id));
         self.seen
             .send_modify(|seen| seen.catalog_version = catalog_version);
     }
@@ -599,7 +586,6 @@ impl Driver {
             LeadEvent::Drop { id } => {
                 self.owners.remove(&id);
                 self.step(Event::DropTransient { id });
-                self.frontiers.lock().remove(&id);
             }
             LeadEvent::CancelPeek { id, hold } => {
                 self.step(Event::CancelPeek { id });
@@ -656,7 +642,7 @@ impl Driver {
                 // The next tick proposes these grants again. Without a quorum, proposals would pile
                 // up.
                 if !is_busy(&self.granting) {
-                    self.granting = Some(self.propose(Entry::Grants(grants)));
+                    self.granting = Some(self.propose(Entry::granting(&grants)));
                 }
             }
             Action::ProposeCheckpoints { replica, times } => {
@@ -673,7 +659,6 @@ impl Driver {
             }
             Action::Frontiers(moved) => {
                 self.failures.lock().retain(|id, _| !moved.contains_key(id));
-                self.frontiers.lock().extend(moved);
             }
             Action::Subscribe { id, batch } => {
                 if let Some(Owner::Subscribe(queue)) = self.owners.get(&id) {
@@ -758,7 +743,8 @@ impl Driver {
         let is_retired =
             state.catalog().replans.earlier.contains_key(&id) && state.unsent_from(id).is_none();
         // The client of a temporary dataflow gets the error.
-        if self.desired.contains_key(&id) && !is_retired {
+        let is_desired = self.controller.desired().contains_key(&id);
+        if is_desired && !is_retired {
             tracing::warn!(cluster = %self.site, replica, item, error = %error.message, "a dataflow failed on a replica");
         }
         if !last {
@@ -771,7 +757,7 @@ impl Driver {
         };
         // The dataflow failed because an import had failed before, so report that error.
         let error = of_import.unwrap_or(error);
-        if self.desired.contains_key(&id) {
+        if is_desired {
             self.failures.lock().insert(id, error.clone());
         }
         let error = LeaderError::Sql(error);

@@ -3,6 +3,7 @@
 
 use super::Shared;
 use bytes::Bytes;
+use controller::Grants;
 use controller::log::{Entry, LogState};
 use host::Host;
 use parking_lot::Mutex;
@@ -18,7 +19,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 /// Receives committed grants and the term of the leader that proposed them.
-type GrantSink = Box<dyn Fn(u64, BTreeMap<GlobalId, Timestamp>) + Send>;
+type GrantSink = Box<dyn Fn(u64, Grants) + Send>;
 
 /// Log size after which a snapshot is written.
 const SNAPSHOT_LOG_BYTES: u64 = 1 << 20;
@@ -36,7 +37,7 @@ impl StateMachine for Machine {
             match Entry::decode(&entry.payload) {
                 Ok(decoded) => {
                     let grants = self.state.lock().apply(&decoded);
-                    if !grants.is_empty() {
+                    if let Some(grants) = grants {
                         (self.granted)(entry.pos.term, grants);
                     }
                 }
@@ -329,7 +330,7 @@ impl ClusterGroup {
         self.state.lock().acted
     }
 
-    pub fn grants(&self) -> BTreeMap<GlobalId, Timestamp> {
+    pub fn grants(&self) -> Grants {
         self.state.lock().grants.clone()
     }
 }

@@ -95,15 +95,19 @@ impl Clusters {
             builds.extend(site.checkpoint_copies());
             for process in site.processes() {
                 let replica = process.topology.replica;
-                let uses = process.handle.dataflows().into_iter();
-                builds.extend(uses.filter(|of| !of.is_temporary).map(|of| BuildProgress {
-                    cluster: site.cluster,
-                    replica,
-                    dataflow: of.id,
-                    hydrated: of.is_complete,
-                    read_percent: of.read_percent,
-                    bytes: of.bytes,
-                }));
+                let uses = process.handle.dataflows();
+                builds.extend(
+                    uses.iter()
+                        .filter(|of| !of.is_temporary)
+                        .map(|of| BuildProgress {
+                            cluster: site.cluster,
+                            replica,
+                            dataflow: of.id,
+                            hydrated: of.is_complete,
+                            read_percent: of.read_percent,
+                            bytes: of.bytes,
+                        }),
+                );
             }
         }
         Builds { builds }

@@ -10,7 +10,7 @@ use super::link::Target;
 use super::local_cluster::LocalCluster;
 use super::queue::{Receiver, SubscribeQueue};
 use super::{PLACED_WITHIN, PeekRequest, Rows, Shared, TransientQuery};
-use controller::{Controller, ExportFrontier, HoldTable, Hydration, Routes};
+use controller::{Controller, FrontierTable, HoldTable, Hydration, Routes};
 use fault_injection::Bug;
 use parking_lot::{Mutex, RwLock};
 use plan::{Dataflow, Mfp};
@@ -61,7 +61,7 @@ pub struct Lead {
     /// The catalog version on which the controller has acted; updated after each step that may open
     /// exports or routes.
     seen: watch::Receiver<ControllerProgress>,
-    pub frontiers: Arc<Mutex<BTreeMap<GlobalId, ExportFrontier>>>,
+    frontiers: Arc<FrontierTable>,
     pub failures: Failures,
     over: AtomicBool,
 }
@@ -105,7 +105,7 @@ impl Lead {
             events,
             waiting_events: AtomicUsize::new(0),
             seen,
-            frontiers: Arc::default(),
+            frontiers: controller.frontiers(),
             failures: Failures::default(),
             over: AtomicBool::new(false),
         }
@@ -300,8 +300,8 @@ impl Lead {
 
     /// The time up to which all maintained dataflows are complete.
     pub fn complete_to(&self) -> Timestamp {
-        let frontiers = self.frontiers.lock();
-        let uppers = frontiers.values().filter_map(|frontier| frontier.upper);
+        let frontiers = self.frontiers.all().into_iter();
+        let uppers = frontiers.filter_map(|(_, frontier)| frontier.upper);
         uppers
             .min()
             .map_or(Timestamp::MAX, |upper| upper.saturating_sub(1))
@@ -316,7 +316,7 @@ impl Lead {
             ready: ready.contains(replica),
         };
         let failed: BTreeSet<GlobalId> = self.failures.lock().keys().copied().collect();
-        let frontiers = self.frontiers.lock();
+        let frontiers = self.frontiers.all();
         ClusterInfo {
             leader: self.shared.node,
             epoch: self.epoch,

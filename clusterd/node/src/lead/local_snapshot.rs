@@ -104,8 +104,8 @@ impl LocalCluster {
         let clock = &self.shared.host.clock;
         clock.sleep(BUILDING_WAIT).await;
         let has_built = |process: &Arc<Process>| {
-            let mut dataflows = process.handle.dataflows().into_iter();
-            dataflows.any(|dataflow| dataflow.id == request.export && dataflow.is_complete)
+            let dataflow = process.handle.dataflows().get(request.export);
+            dataflow.is_some_and(|dataflow| dataflow.is_complete)
         };
         if self.has_other_replicas() && !self.processes().iter().any(has_built) {
             return;

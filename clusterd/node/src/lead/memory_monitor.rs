@@ -253,8 +253,8 @@ impl MemoryMonitor {
     async fn remember(&self, running: &[Running], is_short: bool) {
         let state = self.clusters.shared.env.storage().view();
         self.memory.look(running, is_short, |build| {
-            let mut dataflows = state.catalog().dataflows();
-            dataflows.any(|(id, plan)| id == build.dataflow && plan.hash == build.hash)
+            let plan = state.catalog().plan_of_dataflow(build.dataflow);
+            plan.is_some_and(|plan| plan.hash == build.hash)
         });
         drop(state);
         if self.memory.has_news() {
@@ -277,7 +277,7 @@ impl MemoryMonitor {
         available: u64,
     ) -> bool {
         let now = self.clusters.shared.host.clock.now();
-        let all = || running.iter().flat_map(|replica| &replica.uses);
+        let all = || running.iter().flat_map(|replica| replica.uses.iter());
         if let Some(victim) = &mut self.victim {
             if all().any(|of| of.number == victim.number) {
                 victim.seen = now;
@@ -287,7 +287,7 @@ impl MemoryMonitor {
                 return true;
             }
         }
-        let uses: Vec<DataflowUse> = all().copied().collect();
+        let uses: Vec<DataflowUse> = all().collect();
         let limit = self.memory.limit_bytes;
         let Some(of) = to_give_up(&uses).filter(|of| of.bytes >= limit / VICTIM_PART) else {
             return false;
@@ -302,7 +302,7 @@ impl MemoryMonitor {
             number: of.number,
             seen: now,
         });
-        let owner = running.iter().position(|r| r.uses.contains(of));
+        let owner = running.iter().position(|r| r.uses.get(of.id) == Some(*of));
         let Some(process) = owner.map(|at| &replicas[at]) else {
             return true;
         };

@@ -560,6 +560,7 @@ impl Clusters {
             }
             Response::Inventory { .. }
             | Response::Frontiers { .. }
+            | Response::CommonFrontiers { .. }
             | Response::Checkpoints { .. }
             | Response::DataflowFailed { .. } => respond(response),
         };
@@ -626,6 +627,7 @@ fn response_bytes(response: &Response) -> usize {
     match response {
         Response::Subscribe { batch, .. } => batch.byte_len(),
         Response::Frontiers { frontiers, .. } => 64 + 24 * frontiers.len(),
+        Response::CommonFrontiers { frontiers, .. } => 64 + 32 * frontiers.len(),
         Response::Inventory { dataflows, .. } => 64 + 40 * dataflows.len(),
         Response::DataflowFailed { .. } => 256,
         Response::Checkpoints { times, .. } => 64 + 16 * times.len(),

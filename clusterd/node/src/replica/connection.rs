@@ -138,7 +138,7 @@ impl Sessions {
             return None;
         }
         let uses = handle.dataflows();
-        let is_missing = |id: GlobalId| !uses.iter().any(|of| of.id == id && of.is_complete);
+        let is_missing = |id: GlobalId| !uses.get(id).is_some_and(|of| of.is_complete);
         out_of_memory
             .iter()
             .find_map(|(id, error)| is_missing(*id).then(|| error.clone()))
@@ -196,6 +196,7 @@ impl Current {
                 id: _,
                 frontier: Some(_),
             }
+            | Command::AllowCommonCompaction { .. }
             | Command::CancelPeek { .. } => {}
         }
     }

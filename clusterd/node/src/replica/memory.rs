@@ -1,14 +1,17 @@
 //! The memory limit of this node's replicas, and the record of dataflows that did not fit.
 
+mod observed;
+
 use super::view_space::ViewSpace;
-use compute::{BuildPolicy, DataflowUse, is_temporary};
+use compute::{BuildPolicy, DataflowUse, DataflowUses, is_temporary};
 use controller::builds::{Build, BuildMemorySizes, BuildOrder, BuildStatus, Builds};
-use host::{Host, Instant, Memory, OpenMode};
+use host::{Host, Memory, OpenMode};
+use observed::ObservedDataflows;
 use parking_lot::Mutex;
 use plan::Dataflow;
 use protocol::instance::ProcessOrder;
 use protocol::{Command, Numbered};
-use repr::{ClusterId, GlobalId, ShardId, SqlState};
+use repr::{ClusterId, GlobalId, ReplicaId, ShardId, SqlState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
@@ -38,9 +41,8 @@ struct BuildRecords {
     builds: Builds,
     /// The content of the file.
     written: Builds,
-    /// Whether each dataflow is complete, and since when it has been complete or under
-    /// construction; by its number.
-    lasting: BTreeMap<u64, (bool, Instant)>,
+    /// By replica and its number of processes.
+    observed: BTreeMap<(ClusterId, ReplicaId, usize), ObservedDataflows>,
     /// The sizes when a leader last ordered the dataflow to be built, by the number of processes: a
     /// node may run a replica beside its successor.
     rooms: BTreeMap<(ClusterId, GlobalId, usize), BuildMemorySizes>,
@@ -48,8 +50,6 @@ struct BuildRecords {
     failed_in_replica: BTreeSet<(ClusterId, GlobalId)>,
     /// Whether the process is stopping.
     is_over: bool,
-    /// Memory used by each complete dataflow.
-    complete: BTreeMap<(ClusterId, GlobalId), u64>,
     /// CLUSTERs whose dataflows have all been complete since the process started, so that their
     /// memory use is known.
     settled: BTreeSet<ClusterId>,
@@ -88,11 +88,10 @@ impl NodeMemory {
             kept: Mutex::new(BuildRecords {
                 builds: written.clone().after_start(),
                 written,
-                lasting: BTreeMap::new(),
+                observed: BTreeMap::new(),
                 rooms: BTreeMap::new(),
                 failed_in_replica: BTreeSet::new(),
                 is_over: false,
-                complete: BTreeMap::new(),
                 settled: BTreeSet::new(),
             }),
         })
@@ -115,15 +114,15 @@ impl NodeMemory {
         cluster_limit: Option<u64>,
         processes: usize,
         table_bytes: u64,
-        others: &[GlobalId],
+        mut others: impl Iterator<Item = GlobalId>,
         name: &str,
     ) -> BuildPolicy {
         let mut kept = self.kept.lock();
-        let complete = kept.complete.iter();
-        let complete = complete.filter(|(of, _)| of.0 == build.cluster && of.1 != build.dataflow);
-        let others_bytes: u64 = complete.map(|(_, bytes)| bytes).sum();
-        let is_off = |id: &GlobalId| kept.builds.is_off(build.cluster, *id);
-        let is_known = kept.settled.contains(&build.cluster) || others.iter().all(is_off);
+        let replicas = kept.observed.iter().filter(|(of, _)| of.0 == build.cluster);
+        let others_bytes = replicas.map(|(_, observed)| observed.bytes_beside(build.dataflow));
+        let others_bytes = others_bytes.max().unwrap_or(0);
+        let is_off = |id| kept.builds.is_off(build.cluster, id);
+        let is_known = kept.settled.contains(&build.cluster) || others.all(is_off);
         let room = BuildMemorySizes {
             memory_bytes: cluster_limit
                 .unwrap_or(u64::MAX)
@@ -157,10 +156,9 @@ impl NodeMemory {
         let now = self.host.clock.now();
         let BuildRecords {
             builds,
-            lasting,
+            observed,
             rooms,
             failed_in_replica,
-            complete,
             settled,
             is_over,
             ..
@@ -168,46 +166,42 @@ impl NodeMemory {
         if *is_over {
             return;
         }
-        complete.clear();
+        let mut before = std::mem::take(observed);
         let mut seen = vec![];
         for replica in replicas {
-            let mut of = |of: &DataflowUse| {
-                let since = lasting.entry(of.number).or_insert((of.is_complete, now));
-                // Catching up from a checkpoint is no long build: that would keep the next start from resuming.
-                if since.0 != of.is_complete || of.is_resumed && !of.is_complete {
-                    *since = (of.is_complete, now);
-                }
-                BuildStatus {
-                    build: Build {
-                        cluster: replica.cluster,
-                        dataflow: of.id,
-                        hash: of.hash,
-                    },
-                    is_complete: of.is_complete,
-                    lasting: now.since(since.1),
-                    room: rooms
-                        .get(&(replica.cluster, of.id, replica.processes))
-                        .copied()
-                        .unwrap_or_default(),
-                }
+            let cluster = replica.cluster;
+            let key = (cluster, replica.replica, replica.processes);
+            let mut dataflows = before.remove(&key).unwrap_or_default();
+            let status = |dataflows: &ObservedDataflows, of: &DataflowUse| BuildStatus {
+                build: Build {
+                    cluster,
+                    dataflow: of.id,
+                    hash: of.hash,
+                },
+                is_complete: of.is_complete,
+                lasting: dataflows.lasting(of, now),
+                room: rooms
+                    .get(&(cluster, of.id, replica.processes))
+                    .copied()
+                    .unwrap_or_default(),
             };
             let given_up = replica.given_up.iter();
             for (dataflow, reason) in given_up.filter(|(of, _)| !of.is_temporary) {
-                builds.failed(of(dataflow), reason);
+                builds.failed(status(&dataflows, dataflow), reason);
             }
-            let uses = || replica.uses.iter().filter(|of| !of.is_temporary);
-            seen.extend(uses().map(of));
-            if uses().next().is_some() && uses().all(|of| of.is_complete) {
-                settled.insert(replica.cluster);
+            dataflows.observe(&replica.uses, now);
+            // A complete dataflow without a record cannot change the records.
+            let relevant = dataflows.building().chain(builds.suspects(cluster));
+            let relevant = BTreeSet::from_iter(relevant).into_iter();
+            seen.extend(relevant.filter_map(|id| Some(status(&dataflows, &dataflows.get(id)?))));
+            if dataflows.is_settled() {
+                settled.insert(cluster);
             }
-            let there = uses().filter(|of| of.is_complete);
-            complete.extend(there.map(|of| ((replica.cluster, of.id), of.bytes)));
+            let is_complete = |id| dataflows.get(id).is_some_and(|of| of.is_complete);
+            failed_in_replica.retain(|(of, id)| *of != cluster || !is_complete(*id));
+            observed.insert(key, dataflows);
         }
-        failed_in_replica.retain(|failed| !complete.contains_key(failed));
         builds.look(&seen, is_short, is_known);
-        let numbers = replicas.iter().flat_map(|replica| &replica.uses);
-        let numbers: Vec<u64> = numbers.map(|of| of.number).collect();
-        lasting.retain(|number, _| numbers.contains(number));
     }
 
     /// Called at a clean shutdown. Later observations are ignored.
@@ -248,9 +242,10 @@ impl NodeMemory {
 /// A replica and its dataflows.
 pub struct Running {
     pub cluster: ClusterId,
+    pub replica: ReplicaId,
     pub processes: usize,
     pub limit_bytes: Option<u64>,
-    pub uses: Vec<DataflowUse>,
+    pub uses: DataflowUses,
     /// With the reason.
     pub given_up: Vec<(DataflowUse, String)>,
 }
@@ -343,12 +338,7 @@ impl BuildAdmission {
         };
         // Ids of temporary dataflows do not come again.
         if let Some(memory) = &self.memory
-            && self
-                .storage
-                .view()
-                .catalog()
-                .dataflows()
-                .any(|(of, _)| of == id)
+            && self.storage.view().catalog().plan_of_dataflow(id).is_some()
         {
             self.suspect(id);
             memory
@@ -384,12 +374,10 @@ impl BuildAdmission {
         let state = self.storage.view();
         // Includes the tables that it reads through other dataflows' arrangements.
         let catalog = state.catalog();
-        let others = catalog.dataflows();
-        let others = others.filter(|(of, plan)| *of != id && plan.cluster == self.cluster);
-        let others: Vec<GlobalId> = others.map(|(of, _)| of).collect();
-        let mut plans = catalog.dataflows();
-        let shards: BTreeSet<ShardId> = match plans.find(|(of, _)| *of == id) {
-            Some((_, plan)) => plan.shards.iter().copied().collect(),
+        let dataflows = catalog.dataflows_on(self.cluster).map(|(of, _)| of);
+        let others = dataflows.filter(|of| *of != id);
+        let shards: BTreeSet<ShardId> = match catalog.plan_of_dataflow(id) {
+            Some(plan) => plan.shards.iter().copied().collect(),
             None => dataflow.sources.values().map(|s| s.shard).collect(),
         };
         let tables = shards.iter().filter_map(|shard| state.shard(*shard));
@@ -399,7 +387,7 @@ impl BuildAdmission {
             self.limit_bytes(),
             self.processes,
             table_bytes,
-            &others,
+            others,
             &dataflow.name,
         )
     }

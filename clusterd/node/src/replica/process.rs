@@ -124,6 +124,7 @@ impl Process {
     pub fn running(&self) -> Running {
         Running {
             cluster: self.topology.cluster,
+            replica: self.topology.replica,
             processes: self.topology.nodes.len(),
             limit_bytes: self.admission.limit_bytes(),
             uses: self.handle.dataflows(),
@@ -137,11 +138,8 @@ impl Process {
         store
             .iter()
             .for_each(|store| store.note_resumes(&self.handle));
-        let lasting = self
-            .handle
-            .dataflows()
-            .into_iter()
-            .filter(|of| !of.is_temporary);
+        let uses = self.handle.dataflows();
+        let lasting = uses.iter().filter(|of| !of.is_temporary);
         lasting
             .map(|of| ViewStorageReport {
                 replica: self.topology.replica,

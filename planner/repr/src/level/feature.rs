@@ -219,5 +219,7 @@ features! {
         Homes,
         /// The option TIMESTAMP INTERVAL of sources.
         TimestampIntervals,
+        /// One grant, one command and one report stand for all idle dataflows of a CLUSTER.
+        CommonFrontiers,
     }
 }

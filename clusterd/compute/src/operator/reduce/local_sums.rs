@@ -4,11 +4,9 @@ use crate::data::types::{T, Updates, WideDiff};
 use crate::operator::accum::{AccumPlan, CounterPacker, Sparse};
 use crate::operator::keying::{Keyer, add_rows};
 use crate::operator::row_mfp::{BlockView, RowMask, View};
-use crate::trace::footprint::Footprint;
+use crate::trace::footprint::{Footprint, Gauge};
 use hashbrown::HashTable;
 use repr::{BLOCK_ROWS, Row, RowPacker};
-use std::cell::Cell;
-use std::rc::Rc;
 
 /// Sums per key at one time. If most rows have distinct keys, it passes them on without summing.
 pub struct LocalSums {
@@ -30,7 +28,7 @@ pub struct LocalSums {
     bypass: usize,
     scratch: Vec<i128>,
     /// Reports the buffers, which keep their capacity while rows are summed.
-    gauge: Rc<Cell<usize>>,
+    gauge: Gauge,
 }
 
 /// The meaning of the columns after the key.

@@ -265,8 +265,19 @@ fn inputs_wait_while_a_link_is_congested() {
         dataflow(101, vec![(2, source(2, Mfp::identity(2)))], get(2), 2, &[0]),
         1,
     );
-    until("it is measured", || engine.replica.dataflows().len() == 2);
-    assert!(engine.replica.dataflows()[0].read_percent < 60);
+    until("it is measured", || {
+        engine.replica.dataflows().iter().count() == 2
+    });
+    assert!(
+        engine
+            .replica
+            .dataflows()
+            .iter()
+            .next()
+            .unwrap()
+            .read_percent
+            < 60
+    );
     engine.peers.link_state.send_replace(LinkState::Open);
     assert_eq!(engine.rows(100, 2, 1).len(), ROWS as usize);
 }
