@@ -164,6 +164,7 @@ scripts! {
     a_preferred_node_takes_over_and_stays,
     a_replaced_process_0_returns,
     a_snapshot_travels_beside_everything_else,
+    a_stuck_node_leaves_flushes_to_another,
     a_view_outlasts_unreachable_parts,
     a_view_that_is_planned_again_serves_all_the_time,
     chaos,

@@ -10,6 +10,7 @@ mod merge;
 mod policy;
 mod purge;
 mod rebuild;
+mod stand_in;
 pub mod status;
 
 use std::sync::Arc;

@@ -2,7 +2,8 @@
 //!
 //! The parents form a tree below the voters, so that no node sends the log more than a few times. A
 //! parent is in the learner's zone if one there has room, and otherwise as near to the voters as
-//! possible. Learners join the tree in the order of their ids, so it has no cycles.
+//! possible. It is not much farther from the leader than its child. Learners join the tree in the order of
+//! their ids, so it has no cycles.
 //!
 //! With voters 2 and 3 besides the leader, learners 4 to 11 are their children in turn, and learner 12
 //! is a child of 4.
@@ -19,6 +20,8 @@ use crate::peers::Peers;
 use crate::types::Member;
 
 const CHILDREN_MAX: usize = 4;
+/// A parent may be this much farther from the leader than twice its child's distance.
+const DETOUR_MAX: Duration = Duration::from_millis(20);
 /// The tree follows the health and the zones of the members with this delay.
 const REBUILD_AFTER: Duration = Duration::from_millis(500);
 
@@ -57,7 +60,10 @@ impl Parents {
                 others.filter(|node| *node != shared.config.node && answers(shared, *node));
             let (voters, learners): (Vec<_>, Vec<_>) =
                 others.partition(|node| tree.status.voters.contains(node));
-            tree.parent_of = build(&voters, &learners, |a, b| peers.are_in_one_zone(a, b));
+            let round_trip = |node| peers.round_trip(node);
+            tree.parent_of = build(&voters, &learners, round_trip, |a, b| {
+                peers.are_in_one_zone(a, b)
+            });
             tree.valid_until = now + REBUILD_AFTER;
         }
         tree.parent_of.get(&learner).copied()
@@ -75,36 +81,40 @@ pub(crate) fn answers(shared: &Shared, member: u64) -> bool {
     sent.is_some_and(|sent| now.since(sent) <= within)
 }
 
-/// Returns the parent of each learner. There are none without a voter.
+/// Returns the parents of the learners that have one. `round_trip` is that from the leader.
 fn build(
     voters: &[u64],
     learners: &[u64],
+    round_trip: impl Fn(u64) -> Duration,
     are_in_one_zone: impl Fn(u64, u64) -> bool,
 ) -> BTreeMap<u64, u64> {
     struct TreeNode {
         id: u64,
+        round_trip: Duration,
         depth: usize,
         children: usize,
     }
     let leaf = |id, depth| TreeNode {
         id,
+        round_trip: round_trip(id),
         depth,
         children: 0,
     };
     let mut tree = Vec::from_iter(voters.iter().map(|voter| leaf(*voter, 0)));
     let mut parent_of = BTreeMap::new();
     for learner in learners {
-        let with_room = tree.iter_mut().filter(|node| node.children < CHILDREN_MAX);
+        let farthest = 2 * round_trip(*learner) + DETOUR_MAX;
+        let with_room = (tree.iter_mut())
+            .filter(|node| node.children < CHILDREN_MAX && node.round_trip <= farthest);
         let rank = |node: &&mut TreeNode| {
             let is_remote = !are_in_one_zone(node.id, *learner);
             (is_remote, node.depth, node.children)
         };
-        let Some(parent) = with_room.min_by_key(rank) else {
-            break;
-        };
-        parent.children += 1;
-        parent_of.insert(*learner, parent.id);
-        let depth = parent.depth + 1;
+        let depth = with_room.min_by_key(rank).map_or(0, |parent| {
+            parent.children += 1;
+            parent_of.insert(*learner, parent.id);
+            parent.depth + 1
+        });
         tree.push(leaf(*learner, depth));
     }
     parent_of
@@ -121,7 +131,7 @@ mod tests {
     #[test]
     fn no_node_of_256_has_more_than_four_children_or_three_ancestors() {
         let learners = Vec::from_iter(6..=256);
-        let parent_of = build(&[2, 3, 4, 5], &learners, |_, _| false);
+        let parent_of = build(&[2, 3, 4, 5], &learners, |_| Duration::ZERO, |_, _| false);
         assert_eq!(parent_of.len(), learners.len());
         for node in 2..=256 {
             let children = parent_of.values().filter(|parent| **parent == node);
@@ -133,13 +143,20 @@ mod tests {
     #[test]
     fn the_log_enters_each_zone_once() {
         // The zone of the leader, node 3, has no other voter.
-        let parent_of = build(&[1, 2], &Vec::from_iter(4..=40), |a, b| a % 3 == b % 3);
+        let parent_of = build(
+            &[1, 2],
+            &Vec::from_iter(4..=40),
+            |_| Duration::ZERO,
+            |a, b| a % 3 == b % 3,
+        );
         let crossing = parent_of.iter().filter(|(a, b)| *a % 3 != *b % 3);
         assert_eq!(Vec::from_iter(crossing.map(|(learner, _)| *learner)), [6]);
     }
 
     #[test]
-    fn a_lone_voter_serves_its_learners_itself() {
-        assert!(build(&[], &[2, 3], |_, _| true).is_empty());
+    fn a_distant_voter_is_no_parent_of_near_learners() {
+        let round_trip = |node| Duration::from_millis(if node == 2 { 100 } else { 1 });
+        let parent_of = build(&[2], &[3, 4], round_trip, |_, _| false);
+        assert_eq!(parent_of, BTreeMap::from([(4, 3)]));
     }
 }

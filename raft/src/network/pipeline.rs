@@ -243,8 +243,8 @@ impl AppendPipeline<'_> {
         }
         match self.progress {
             OldestRequest::New => self.progress = OldestRequest::InTransit,
-            // The parent may still be receiving the entries.
-            OldestRequest::InTransit if peers.is_sending(oldest.parent.unwrap_or(*target)) => {}
+            // A parent on a narrow link is no reason to wait.
+            OldestRequest::InTransit if oldest.parent.is_none() && peers.is_sending(*target) => {}
             OldestRequest::InTransit => self.progress = OldestRequest::DeliveredBy(clock.now()),
             OldestRequest::DeliveredBy(delivered) => {
                 let relayed = Duration::from_millis(oldest.bytes as u64 / RELAYED_BYTES_PER_MS);

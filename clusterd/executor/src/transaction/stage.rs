@@ -45,6 +45,10 @@ pub(crate) async fn stage(attempt: &mut Attempt<'_>, txn: &mut Txn) -> Result<()
             }
             txn.staged += 1;
             check_staged(attempt, txn, outcome?)?;
+            // Chunks may wait long for their CLUSTER's turn, and they decide nothing.
+            if attempt.cancel.is_cancelled() && !attempt.txn.current().is_in_round() {
+                return Err(SqlError::cancelled());
+            }
         }
         return Ok(());
     }

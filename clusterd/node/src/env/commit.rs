@@ -31,7 +31,7 @@ use host::inline_polling::alone;
 use host::metrics::BusyMeter;
 use parking_lot::Mutex;
 use protocol::monitoring::WriteReport;
-use queues::{Conditions, FairQueues, Flight, NextStep, Proposal};
+use queues::{Conditions, FairQueues, Flight, FlightEnd, NextStep, Proposal};
 use repr::error::Result;
 use repr::{ClusterId, SqlError, SqlState};
 use state::command::CatalogOp;
@@ -39,7 +39,6 @@ use state::{Outcome, Txn};
 use statistics::{Metrics, WriteStatistics};
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
 /// An encoded [`state::Command::Stage`], and the receiver of its outcome.
@@ -196,13 +195,13 @@ impl Shared {
     /// Sends a proposal and its outcomes. The flight ends also if the future is dropped.
     fn propose(&self, proposal: Proposal<Work, Chunk>, flight: Flight) -> impl Future<Output = ()> {
         let (cluster, (txns, bytes)) = (flight.cluster(), flight.size());
-        let mut in_flight = InFlight {
+        let in_flight = InFlight {
             shared: self,
             flight,
-            apply_time: None,
+            end: FlightEnd::NotApplied,
         };
         async move {
-            let apply_time = match proposal {
+            let end = match proposal {
                 Proposal::Batch(requests) => {
                     let mut entry = Entry::with_capacity(txns, requests.len());
                     for work in requests {
@@ -211,16 +210,18 @@ impl Shared {
                     let _timer = self.metrics.observe_entry(txns, bytes);
                     entry::commit(&self.env, cluster, entry).await
                 }
-                Proposal::Chunk((_, reply)) if reply.is_closed() => None,
+                Proposal::Chunk((_, reply)) if reply.is_closed() => FlightEnd::NotApplied,
                 Proposal::Chunk((chunk, reply)) => {
                     let applied = self.env.propose_encoded(cluster, chunk).await;
-                    let apply_time = applied.as_ref().ok().and_then(|applied| applied.apply_time);
+                    let end = (applied.as_ref()).map_or(FlightEnd::NotApplied, |done| {
+                        FlightEnd::applied(done.apply_time)
+                    });
                     // A session or gateway that has disconnected does not need its outcome.
                     let _ = reply.send(applied);
-                    apply_time
+                    end
                 }
             };
-            in_flight.end(apply_time);
+            in_flight.finish(end);
         }
     }
 }
@@ -229,12 +230,12 @@ impl Shared {
 struct InFlight<'a> {
     shared: &'a Shared,
     flight: Flight,
-    apply_time: Option<Duration>,
+    end: FlightEnd,
 }
 
 impl InFlight<'_> {
-    fn end(&mut self, apply_time: Option<Duration>) {
-        self.apply_time = apply_time;
+    fn finish(mut self, end: FlightEnd) {
+        self.end = end;
     }
 }
 
@@ -242,7 +243,7 @@ impl Drop for InFlight<'_> {
     fn drop(&mut self) {
         let now = self.shared.env.host.clock.now();
         let has_waiting = self.shared.with_queues(|queues| {
-            queues.complete(&self.flight, self.apply_time, now);
+            queues.complete(&self.flight, self.end, now);
             queues.has_waiting()
         });
         if has_waiting == Ok(true) {

@@ -29,18 +29,23 @@ impl Env {
         nodes
     }
 
-    /// Whether this node merges the table's runs and builds its trees.
-    pub(crate) fn merges(&self, state: &State, shard: ShardId) -> bool {
-        self.leader().is_some() && self.home_order(state, shard).first() == Some(&self.node())
+    /// The number of nodes that come before this one in merging the table and building its trees.
+    /// `None` if this node is not to do that at all.
+    pub(crate) fn merge_rank(&self, state: &State, shard: ShardId) -> Option<usize> {
+        self.leader()?;
+        let order = self.home_order(state, shard);
+        order.iter().position(|node| *node == self.node())
     }
 
-    /// Whether this node seals and flushes the table's tail. Nodes of older releases leave that to
-    /// ENV's leader, so while there are any, only a leader without room leaves it to another node.
-    pub(crate) fn flushes(&self, state: &State, shard: ShardId) -> bool {
-        let has_room = |leader: &NodeId| !state.full_nodes().contains_key(leader);
-        match self.leader().filter(has_room) {
-            Some(leader) if !state.catalog().level.has(Feature::Homes) => leader == self.node(),
-            Some(_) | None => self.merges(state, shard),
+    /// The same for flushes. Nodes of older releases flush only while they lead ENV, so the leader
+    /// comes first while there are any.
+    pub(crate) fn flush_rank(&self, state: &State, shard: ShardId) -> Option<usize> {
+        if state.catalog().level.has(Feature::Homes) {
+            self.merge_rank(state, shard)
+        } else if self.group.is_leader() {
+            Some(0)
+        } else {
+            Some(self.merge_rank(state, shard)? + 1)
         }
     }
 

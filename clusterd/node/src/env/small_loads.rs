@@ -55,6 +55,8 @@ impl Env {
         state.catalog().level.has(Feature::Homes)
             && (nodes > COPIES || Bug::StreamingLoadWithTwoCopies.is_active())
             && self.storing_nodes(state) >= copies_of_load()
+            // The log refuses rows while this node is short of space, and so slows their writer.
+            && self.check_space(|| true, || true).is_ok()
     }
 
     /// Whether frequent loads of this table would hinder nobody. A tree can be entered only while the

@@ -20,7 +20,7 @@ use storage::{IncomingCopy, RemoteParts};
 
 use super::Env;
 pub use durability::replicate;
-pub(super) use durability::replicate_fully;
+pub(crate) use durability::{replicate_fully, replicate_replacement};
 pub(super) use speeds::CopySpeeds;
 
 /// For a node that still answers health checks.

@@ -12,15 +12,19 @@ use state::command::{Holders, PartOp};
 use table_engine::shard::Shard;
 use table_engine::shard::TreeKey;
 
+use super::stand_in::{DueJob, StandIn};
 use super::{FAILURE_PAUSE_MAX, Pacer, propose};
 use crate::env::Env;
 use crate::env::claims::Claim;
-use crate::env::transfer::{blocking, replicate};
+use crate::env::small_loads::has_too_many_runs;
+use crate::env::transfer::{blocking, replicate_replacement};
 
 /// A merge of up to this number of full parts is small.
 const SMALL_PARTS: u64 = 8;
 /// While a tree is being built, the rows are merged only if they have more runs than this.
 const RUNS_BESIDE_BUILD_MAX: usize = 16;
+/// The next node stands in when a tree has had too many runs for this long.
+const RUNS_MERGED_WITHIN: Duration = Duration::from_secs(30);
 /// The session that has changed a table's indexes gets this long to build their trees itself.
 const BUILD_AFTER: Duration = Duration::from_secs(60);
 
@@ -47,6 +51,7 @@ struct Merger<'a> {
     lacking: BTreeMap<ShardId, Instant>,
     /// A table with a damaged part must not hold up the others.
     failed: BTreeMap<ShardId, Instant>,
+    stand_in: StandIn,
 }
 
 pub(super) async fn run(env: Arc<Env>, size: JobSize, mut pacer: Pacer) {
@@ -55,6 +60,7 @@ pub(super) async fn run(env: Arc<Env>, size: JobSize, mut pacer: Pacer) {
         size,
         lacking: BTreeMap::new(),
         failed: BTreeMap::new(),
+        stand_in: StandIn::default(),
     };
     loop {
         let Some((shard, job, claim)) = merger.next_job(pacer.host.clock.now()) else {
@@ -87,9 +93,18 @@ impl<'a> Merger<'a> {
         let shards = state
             .shards()
             .filter(|shard| shard.has_parts() && !self.failed.contains_key(&shard.id));
-        let shards: Vec<_> = shards
-            .filter(|shard| self.env.merges(&state, shard.id))
-            .collect();
+        // Only a pile of runs shows other nodes that merges are not being done.
+        let jobs = shards.filter_map(|shard| {
+            let rank = self.env.merge_rank(&state, shard.id)?;
+            let is_due = rank == 0 || self.size == JobSize::Small && has_too_many_runs(shard);
+            is_due.then_some(DueJob {
+                shard: shard.id,
+                id: 0,
+                rank,
+            })
+        });
+        let own = self.stand_in.own_turns(jobs, RUNS_MERGED_WITHIN, now);
+        let shards = Vec::from_iter(own.iter().filter_map(|id| state.shard(*id)));
         let lacking = shards
             .iter()
             .filter(|shard| self.size == JobSize::Large && lacks_trees(&state, shard));
@@ -160,8 +175,9 @@ pub(super) async fn merge_runs(
             .filter(|part| !old.contains(&part.id))
             .cloned()
             .collect();
-        replicate(env, shard, new, &mut holders).await?;
+        replicate_replacement(env, shard, new, &mut holders).await?;
         claim.extend(&outputs);
+        env.group().note_use();
         let inputs = before.iter().map(Run::fingerprint).collect();
         if !propose(
             env,
@@ -244,7 +260,7 @@ async fn set_trees(
             keys[0] != *shard.forest().row_key() || !shard.forest().trees.contains(tree)
         });
         let parts = built.parts().cloned().collect();
-        replicate(env, id, parts, &mut holders).await?;
+        replicate_replacement(env, id, parts, &mut holders).await?;
         let inputs = shard
             .forest()
             .row_runs()

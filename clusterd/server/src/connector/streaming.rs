@@ -26,8 +26,10 @@ const MEASURE_FAST_FOR: Duration = Duration::from_millis(200);
 /// A commit with fewer bytes than the fast rate brings in this time is not worth its files. Such
 /// commits come when requests for recency end the gathering.
 const LOAD_WORTH_MILLIS_MIN: usize = 25;
-/// A table with less than this share of a commit's bytes goes through the log.
-const TABLE_PERCENT_MIN: usize = 1;
+/// The same for the rows of one table.
+const TABLE_WORTH_MILLIS_MIN: usize = 8;
+/// Each load of a commit has files of its own to sync, copy and merge. Smaller tables use the log.
+const LOADS_MAX: usize = 16;
 /// How long a load waits for merges. If they take longer, they are failing.
 const MERGES_WITHIN: Duration = Duration::from_secs(10);
 /// For how long a source uses the log after a load was not possible.
@@ -45,6 +47,8 @@ struct Pace {
     measured_bytes: usize,
     is_fast: bool,
     uses_log_until: Instant,
+    /// False from a wait that has timed out until the merges have caught up.
+    waits_for_merges: bool,
     gathering: Option<Gathering>,
 }
 
@@ -136,15 +140,21 @@ impl StreamingLoads {
         if !pace.note_commit(bytes, now, fast) {
             return vec![];
         }
-        sizes.retain(|id, size| {
-            *size * 100 >= bytes * TABLE_PERCENT_MIN
+        sizes.retain(|_, size| *size * 1000 >= fast * TABLE_WORTH_MILLIS_MIN);
+        let (tables, waits_for_merges) = (sizes.len(), pace.waits_for_merges);
+        let has_few_runs = |id: &ShardId| !state.shard(*id).is_some_and(|of| has_too_many_runs(of));
+        pace.waits_for_merges |= sizes.keys().all(has_few_runs);
+        sizes.retain(|id, _| {
+            (waits_for_merges || has_few_runs(id))
                 && (state.shard(*id))
                     .is_some_and(|shard| env.table_takes_small_loads(&state, shard))
         });
         if !sizes.is_empty() {
+            // The rows of a table that has to use the log must stay below the size of any load.
+            let share = if sizes.len() < tables { 4 } else { 1 };
             pace.gathering = Some(Gathering {
                 until: now + interval,
-                bytes: config.load_bytes(true),
+                bytes: config.load_bytes(true) / share,
             });
         }
         let is_worth_files = bytes * 1000 >= fast * LOAD_WORTH_MILLIS_MIN;
@@ -153,10 +163,11 @@ impl StreamingLoads {
                 .iter()
                 .any(|write| write.shard == id && write.truncate)
         };
-        let shards = sizes.into_keys();
+        let mut shards = Vec::from_iter(sizes.keys().copied());
+        shards.retain(|id| is_worth_files && may_load(*id) && !is_truncated(*id));
+        shards.sort_by_key(|id| std::cmp::Reverse(sizes[id]));
+        shards.truncate(LOADS_MAX);
         shards
-            .filter(|id| is_worth_files && may_load(*id) && !is_truncated(*id))
-            .collect()
     }
 
     async fn write_loads(
@@ -171,6 +182,7 @@ impl StreamingLoads {
         };
         let merged = async { applied.wait_for(has_few_runs).await.is_ok() };
         if host::within(&*env.host().clock, MERGES_WITHIN, merged).await != Some(true) {
+            self.pace.lock().waits_for_merges = false;
             return Err("the merges of its tables are behind".to_owned());
         }
         let loads = shards

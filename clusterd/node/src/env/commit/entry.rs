@@ -1,5 +1,6 @@
 //! The transactions of one log entry, and the way of their outcomes back to the writers.
 
+use super::queues::FlightEnd;
 use crate::env::locks::CommitLocks;
 use crate::env::{Applied, Env, disk_full};
 use crate::outcome::unknown_outcome;
@@ -7,7 +8,6 @@ use fault_injection::Bug;
 use repr::error::Result;
 use repr::{ClusterId, SqlError};
 use state::{Batch, Command, Outcome, Txn};
-use std::time::Duration;
 use tokio::sync::oneshot;
 
 pub(super) enum Work {
@@ -149,17 +149,13 @@ fn early(replies: Vec<Reply>, ts: repr::Timestamp) -> Vec<Reply> {
     replies.into_iter().map(acknowledge).collect()
 }
 
-/// Proposes an entry and sends the outcomes. Returns the time of its apply, if this node leads.
+/// Proposes an entry and sends the outcomes.
 ///
 /// `cluster`: the queue in which the entry waits at another leader.
-pub(super) async fn commit(
-    env: &Env,
-    cluster: Option<ClusterId>,
-    entry: Entry,
-) -> Option<Duration> {
+pub(super) async fn commit(env: &Env, cluster: Option<ClusterId>, entry: Entry) -> FlightEnd {
     let Entry { mut txns, replies } = entry;
     if txns.is_empty() {
-        return None;
+        return FlightEnd::NotApplied;
     }
     let locks = CommitLocks::take(env, &mut txns);
     let replies = if Bug::AckBeforeApply.is_active() {
@@ -192,13 +188,13 @@ pub(super) async fn commit(
             if !complete {
                 tracing::error!(got, sent = count, "wrong number of outcomes for an entry");
             }
-            apply_time
+            FlightEnd::applied(apply_time)
         }
         Err(error) => {
             for reply in replies {
                 reply.fail(error.clone());
             }
-            None
+            FlightEnd::NotApplied
         }
     }
 }

@@ -71,6 +71,21 @@ pub(super) struct Flight {
     heavy: Option<HeavyFlight>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum FlightEnd {
+    /// The proposal was not sent or has failed, so its time says nothing about the log.
+    NotApplied,
+    /// This node has led, and the apply has taken this long.
+    AppliedHere(Duration),
+    AppliedElsewhere,
+}
+
+impl FlightEnd {
+    pub fn applied(apply_time: Option<Duration>) -> FlightEnd {
+        apply_time.map_or(FlightEnd::AppliedElsewhere, FlightEnd::AppliedHere)
+    }
+}
+
 struct HeavyFlight {
     cost: usize,
     was_first: bool,
@@ -206,7 +221,8 @@ impl<T, C> FairQueues<T, C> {
         is_own: bool,
         arrived: Instant,
     ) {
-        let queue = self.admit(id, arrived);
+        // A share without transactions is a chunk, and another gateway could send an empty batch.
+        let (queue, count) = (self.admit(id, arrived), count.max(1));
         queue.waiting_txns += count;
         queue.waiting_bytes += bytes;
         queue.txns.push_back(Request {
@@ -355,13 +371,14 @@ impl<T, C> FairQueues<T, C> {
         Some(NextStep::Propose(proposal, flight))
     }
 
-    /// Ends a proposal, however it has turned out. `apply_time` is known if this node has led.
-    pub fn complete(&mut self, flight: &Flight, apply_time: Option<Duration>, now: Instant) {
+    pub fn complete(&mut self, flight: &Flight, end: FlightEnd, now: Instant) {
         match &flight.heavy {
             Some(heavy) => {
                 self.heavy_cost -= heavy.cost;
-                let took = now.since(flight.sent);
-                self.window.adapt(took, heavy.was_first, heavy.round_trip);
+                if end != FlightEnd::NotApplied {
+                    let took = now.since(flight.sent);
+                    self.window.adapt(took, heavy.was_first, heavy.round_trip);
+                }
             }
             None => self.light_entries -= 1,
         }
@@ -376,7 +393,7 @@ impl<T, C> FairQueues<T, C> {
                 batches.txns -= share.txns;
                 batches.entries -= 1;
             }
-            if let Some(time) = apply_time {
+            if let FlightEnd::AppliedHere(time) = end {
                 let time = time.mul_f64(share.bytes as f64 / all_bytes.max(1) as f64);
                 queue.note_apply(share.bytes, time);
             }

@@ -16,6 +16,7 @@ use protocol::Lane;
 use protocol::part_files::PartCall;
 use repr::{Feature, NodeId, ShardId, SqlError, SqlState};
 use state::command::Holders;
+use state::state::COPIES;
 use state::{NodeStatus, State};
 
 use super::call;
@@ -24,6 +25,8 @@ use crate::env::Env;
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// The time that a copy of any size may take for its syncs before it is late.
 const SYNCS_WITHIN: Duration = Duration::from_millis(500);
+/// The same for the third copy among three nodes, for which no client waits.
+const THIRD_COPY_WITHIN: Duration = Duration::from_secs(2);
 /// If the writer's own link is the slow one, each substitute only takes a share of it.
 const SUBSTITUTES_MAX: u32 = 2;
 /// The copy of a part up to this size takes mostly round trips and syncs, so several run at once.
@@ -57,7 +60,40 @@ pub fn replicate<'a>(
     })
 }
 
-/// The same in one attempt, and with at least this many copies.
+/// The same for the parts of a flush or a merge. They replace rows that each of three nodes has, and the
+/// survivor of a lost majority must still have them. So the third node gets a moment for its copy, too.
+pub(crate) async fn replicate_replacement(
+    env: &Env,
+    shard: ShardId,
+    parts: Vec<Arc<Part>>,
+    holders: &mut Holders,
+) -> Result<()> {
+    replicate(env, shard, parts.clone(), holders).await?;
+    let (clock, speeds) = (&*env.host.clock, &env.copy_speeds);
+    let nodes = Vec::from_iter(env.storage.view().members().active_core_nodes());
+    let is_prompt = |node: &NodeId| can_store(env, *node) && !speeds.is_slow(*node, clock.now());
+    if nodes.len() != COPIES || !nodes.iter().all(is_prompt) {
+        return Ok(());
+    }
+    let copying = speeds.late_after(parts.iter().map(|part| part.bytes).sum());
+    let within = env.with_round_trips(THIRD_COPY_WITHIN) + copying;
+    if host::within(
+        clock,
+        within,
+        replicate_fully(env, shard, parts, holders, COPIES),
+    )
+    .await
+    .is_none()
+    {
+        let is_late = |node: &NodeId| holders.values().any(|of| !of.contains(node));
+        for node in nodes.into_iter().filter(is_late) {
+            speeds.note_overtaken(node, clock.now());
+        }
+    }
+    Ok(())
+}
+
+/// Like [`replicate`], but in one attempt, and with at least this many copies.
 pub(crate) async fn replicate_fully(
     env: &Env,
     shard: ShardId,

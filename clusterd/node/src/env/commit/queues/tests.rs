@@ -53,7 +53,8 @@ impl Log {
         let bytes = flight.size().1 as u64;
         let apply_time = Duration::from_nanos(bytes * apply_nanos_per_byte(requests[0]));
         self.now = self.now + apply_time + Duration::from_nanos(25 * bytes);
-        self.queues.complete(&flight, Some(apply_time), self.now);
+        self.queues
+            .complete(&flight, FlightEnd::AppliedHere(apply_time), self.now);
         self.propose();
         requests
     }
