@@ -31,6 +31,10 @@ pub trait TableFeed: Send + Sync + 'static {
         shard: ShardId,
         after: Timestamp,
     ) -> Result<Arc<dyn TableSnapshot>, FeedError>;
+
+    /// Says that work has arrived which may wait for the time of the tables. A feed that passes on every
+    /// commit at once need not know.
+    fn demand_time(&self) {}
 }
 
 /// All updates of one shard before an upper bound.

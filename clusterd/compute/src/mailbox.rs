@@ -193,6 +193,8 @@ pub struct Mailbox {
     has_peek: Arc<AtomicBool>,
     /// Commits that the worker has taken but not yet fed to all dataflows.
     unfed: AtomicUsize,
+    /// Whether the worker had dataflows that were not idle at the end of its last round.
+    has_active: AtomicBool,
     waker: OnceLock<Waker>,
 }
 
@@ -288,6 +290,14 @@ impl Mailbox {
 
     pub fn set_unfed(&self, commits: usize) {
         self.unfed.store(commits, Ordering::Relaxed);
+    }
+
+    pub fn set_has_active(&self, has_active: bool) {
+        self.has_active.store(has_active, Ordering::Relaxed);
+    }
+
+    pub fn has_active(&self) -> bool {
+        self.has_active.load(Ordering::Relaxed)
     }
 
     /// Called when the worker begins a round, in which it takes all waiting messages.

@@ -98,6 +98,17 @@ impl Replica {
     }
 }
 
+/// Whether the order makes dataflows active.
+fn starts_work(order: &ProcessOrder) -> bool {
+    match order {
+        ProcessOrder::Command { numbered, .. } => {
+            matches!(numbered.command, Command::CreateDataflow { .. })
+        }
+        ProcessOrder::Capture(..) => true,
+        ProcessOrder::Fail(_) => false,
+    }
+}
+
 /// The limit in the form that workers use: none becomes the maximum.
 fn as_limit(bytes_max: Option<u64>) -> u64 {
     bytes_max.unwrap_or(u64::MAX)
@@ -155,6 +166,9 @@ impl ReplicaHandle {
         let shared = &self.inner.shared;
 
         let turn = shared.mailboxes.turn();
+        if starts_work(&order) {
+            self.inner.feed.demand_time();
+        }
         let (resume, snapshots) = self.open_inputs(&mut order, veto);
         (shared.process.forward)(&order);
         let workers = self.inner.shape.workers;
@@ -359,6 +373,15 @@ impl ReplicaHandle {
         }
     }
 
+    /// Whether a peek, a dataflow or another process may be waiting for the time to advance. If not,
+    /// commits that only advance it can be combined, until [`TableFeed::demand_time`] is called.
+    pub fn needs_time(&self) -> bool {
+        let mut mailboxes = self.inner.shared.mailboxes.iter();
+        self.inner.pending.count() > 0
+            || self.inner.shape.processes > 1
+            || mailboxes.any(|mailbox| mailbox.has_active())
+    }
+
     /// Must follow a [`ReplicaHandle::commit`] that combines several commits.
     pub fn jumped(&self) {
         self.inner.shared.mailboxes.turn().order(&Order::Jumped);
@@ -388,6 +411,7 @@ impl ReplicaHandle {
             return reply(Ok(Snapshot::new(peek.ts, shape, &mut published)));
         }
         let reply = (reply, self.count_peek());
+        self.inner.feed.demand_time();
         let tasks = PeekTask::split(peek, shape, asked.len(), published, reply);
         for (worker, task) in asked.into_iter().zip(tasks) {
             mailboxes[worker].push_peek(task);

@@ -131,7 +131,7 @@ impl ReplicaHandle {
     /// Passes an event of the tables to the dataflows. Events must be passed in order, after their
     /// changes are visible in [`Storage`].
     ///
-    /// After [`Storage::listen`], call [`ReplicaHandle::tables_are_at`] first.
+    /// Call [`ReplicaHandle::tables_are_at`] before the first one.
     pub fn follow(&self, event: &Event) {
         match event {
             Event::Changes(changes) => {
@@ -196,6 +196,7 @@ impl ReplicaHandle {
 
     /// Tells the dataflows that the tables are complete before this time.
     pub fn tables_are_at(&self, upper: Timestamp) {
+        plan::outdated::note_rewrites(upper, std::iter::empty());
         self.commit(TableChanges {
             upper,
             writes: vec![],

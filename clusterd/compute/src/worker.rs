@@ -272,6 +272,7 @@ impl ComputeWorker {
         self.continue_capture();
         self.report_feed_lag();
         self.deactivate_finished();
+        self.mailbox.set_has_active(self.has_active());
         self.peeks.collect(&self.mailbox);
         self.answer_peeks();
         self.send_subscribed();
@@ -310,10 +311,16 @@ impl ComputeWorker {
         self.pace.begin_step()
     }
 
+    /// Whether any dataflow runs when the time advances.
+    fn has_active(&self) -> bool {
+        !self.active.is_empty() || !self.retired.is_empty()
+    }
+
     /// See [`ProcessConfig::advance_every`].
     fn feed_delay(&mut self) -> Option<Duration> {
+        let has_active = self.has_active();
         let peers = self.peers.as_mut()?;
-        if !self.needs_feed || self.active.is_empty() && self.retired.is_empty() {
+        if !self.needs_feed || !has_active {
             return None;
         }
         peers.delay_advance(self.shared.clock.now(), self.shared.process.advance_every)

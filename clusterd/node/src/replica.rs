@@ -10,6 +10,7 @@ pub mod instance;
 pub mod memory;
 pub mod process;
 mod single;
+mod tables;
 pub mod view_space;
 
 use crate::env::Env;

@@ -6,7 +6,7 @@
 //!
 //! The life of one commit: the driver applies an entry, then calls [`Storage::publish`] with the
 //! resulting state and its [`Changes`]. From then on readers get the new state ([`Storage::view`],
-//! wait-free), every [`Listener`] has the changes in its queue, in log order, and tasks that wait
+//! wait-free), each [`Listener`] that they concern has the changes in its queue, and tasks that wait
 //! for the index ([`Storage::wait_applied`]) continue.
 //!
 //! The life of one read: [`Storage::view`] gives a state that never changes; [`State::readable`]
@@ -44,7 +44,7 @@ pub use files::{
 pub use history::{History, HistoryScan, history};
 pub use jump::{Jump, ShardJump};
 use listen::Listeners;
-pub use listen::{Event, Interest, LISTENER_EVENTS_MAX, Listener};
+pub use listen::{Event, Interest, LISTENER_EVENTS_MAX, Listener, ShardListener};
 pub use maintain::{MergeRun, merge_once};
 pub use read_ahead::ReadAhead;
 pub use share::WorkerShare;
@@ -64,14 +64,14 @@ struct Shared {
     applied: watch::Sender<u64>,
     /// Locked while a state is published, so that no listener can be created between a view and its
     /// changes.
-    listeners: Listeners,
+    listeners: Arc<Listeners>,
     signal_handler: OnceLock<SignalHandler>,
 }
 
 impl Storage {
     pub fn new(state: Arc<State>) -> Storage {
         let applied = watch::Sender::new(state.applied());
-        let listeners = Listeners::default();
+        let listeners = Listeners::new(state.clone());
         Storage {
             shared: Arc::new(Shared {
                 view: ArcSwap::new(state),
@@ -132,17 +132,15 @@ impl Storage {
         self.shared.view.load_full()
     }
 
-    /// The newest state, and a listener for every change after it, without a gap.
-    pub fn listen(&self) -> (Arc<State>, Listener) {
-        self.listen_for(|_| true)
+    /// The newest state, and a listener for the entries after it that match `interest`, without a gap.
+    /// Jumps are always reported.
+    pub fn listen_for(&self, interest: Interest) -> (Arc<State>, Listener) {
+        self.shared.listeners.listen(interest)
     }
 
-    /// Like [`Storage::listen`], but only for entries that match `interest`. Jumps are always
-    /// reported.
-    pub fn listen_for(&self, interest: Interest) -> (Arc<State>, Listener) {
-        self.shared
-            .listeners
-            .listen(interest, || self.shared.view.load_full())
+    /// A listener that has no shards yet. Jumps are always reported.
+    pub fn listen_to_shards(&self) -> ShardListener {
+        self.shared.listeners.listen_to_shards()
     }
 
     /// Number of events queued for the slowest listener.

@@ -8,8 +8,10 @@ use state::command::{Batch, CatalogOp, Token, Txn, Write};
 use state::state::{DEFAULT_SCHEMA, READ_WINDOW_US};
 use state::{Command, Outcome, ReadError, State};
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 const SHARD: ShardId = ShardId(16384);
@@ -269,7 +271,7 @@ fn listeners_miss_nothing_whenever_they_begin() {
     let mut all = vec![];
     for i in 0..300 {
         if i % 30 == 0 {
-            let (view, listener) = driver.storage.listen();
+            let (view, listener) = driver.storage.listen_for(|_| true);
             all.push((listener, Follower::of(&view)));
         }
         driver.set(10 + i * 100, (i * 7 % 50) as i32, i as i32);
@@ -370,7 +372,7 @@ fn shares_read_every_update_once_however_the_batches_are_merged() {
 #[test]
 fn a_slow_listener_gets_one_jump() {
     let mut driver = Driver::new();
-    let (view, mut slow) = driver.storage.listen();
+    let (view, mut slow) = driver.storage.listen_for(|_| true);
     let mut follower = Follower::of(&view);
     driver.set(100, 1, 1);
     for i in 0..LISTENER_EVENTS_MAX as u64 + 10 {
@@ -394,7 +396,7 @@ fn a_slow_listener_gets_one_jump() {
 fn an_installed_snapshot_is_a_jump_that_may_lose_history() {
     for gap in [1, 3 * READ_WINDOW_US] {
         let mut driver = Driver::new();
-        let (view, mut listener) = driver.storage.listen();
+        let (view, mut listener) = driver.storage.listen_for(|_| true);
         let mut follower = Follower::of(&view);
         (0..20).for_each(|i| driver.set(100 + i, i as i32 % 7, i as i32));
         drain(&mut listener, &mut follower);
@@ -519,7 +521,7 @@ fn readers_see_consistent_states_beside_a_writer() {
 async fn waiters_wake() {
     let mut driver = Driver::new();
     let storage = driver.storage.clone();
-    let (_, mut listener) = storage.listen();
+    let (_, mut listener) = storage.listen_for(|_| true);
     let woken = Arc::new(AtomicUsize::new(0));
     let count = woken.clone();
     listener.set_waker(move || {
@@ -545,4 +547,65 @@ async fn waiters_wake() {
         (4, 2, ())
     );
     assert_eq!(woken.load(Ordering::Relaxed), 2);
+}
+
+/// Counts its wake-ups.
+#[derive(Default)]
+struct CountingWaker(AtomicUsize);
+
+impl Wake for CountingWaker {
+    fn wake(self: Arc<Self>) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+#[test]
+fn a_write_wakes_only_the_listeners_of_its_shard_and_those_that_wait_for_time() {
+    let mut driver = Driver::new();
+    let [reader, bystander, timer] = [(); 3].map(|()| driver.storage.listen_to_shards());
+    reader.add(SHARD);
+    bystander.add(ShardId(1));
+    let upper = driver.state.upper();
+    let mut waits: [Pin<Box<dyn Future<Output = ()>>>; 3] = [
+        Box::pin(reader.wait()),
+        Box::pin(bystander.wait()),
+        Box::pin(timer.wait_beyond(upper)),
+    ];
+    let wakers: [Arc<CountingWaker>; 3] = Default::default();
+    let mut are_ready = || {
+        [0, 1, 2].map(|at| {
+            let waker = Waker::from(wakers[at].clone());
+            let mut context = Context::from_waker(&waker);
+            waits[at].as_mut().poll(&mut context).is_ready()
+        })
+    };
+    assert_eq!(are_ready(), [false; 3]);
+    (0..10).for_each(|n| driver.set(100 + n, 1, n as i32));
+    let woken = wakers
+        .each_ref()
+        .map(|waker| waker.0.load(Ordering::Relaxed));
+    assert_eq!(woken, [1, 0, 1]);
+    assert_eq!(are_ready(), [true, false, true]);
+    let drained = [&reader, &bystander, &timer].map(|listener| {
+        let (events, upper) = listener.drain();
+        (events.len(), upper)
+    });
+    let upper = driver.state.upper();
+    assert_eq!(drained, [(10, upper), (0, upper), (0, upper)]);
+}
+
+#[test]
+fn a_listener_of_shards_misses_nothing_after_it_has_added_one() {
+    let mut driver = Driver::new();
+    let listener = driver.storage.listen_to_shards();
+    driver.set(100, 1, 1);
+    listener.add(SHARD);
+    let mut follower = Follower::of(&driver.storage.view());
+    driver.set(200, 2, 2);
+    driver.storage.install(Arc::new(driver.state.clone()));
+    driver.set(300, 1, 3);
+    let (events, _) = listener.drain();
+    events.into_iter().for_each(|event| follower.take(event));
+    assert_eq!(follower.jumps, 1);
+    follower.compare(&driver);
 }

@@ -5,11 +5,12 @@ use super::checkpoints::{CheckpointSchedule, CheckpointStore, OpenCheckpoints, O
 use super::connection::{NotAttached, Responses, Session, Sessions};
 use super::feed::Batches;
 use super::memory::{BuildAdmission, Running};
+use super::tables::ReplicaTables;
 use super::{ReplicaContext, Topology};
 use crate::env::Env;
 use compute::{Link, ProcessConfig, Replica, ReplicaConfig, ReplicaHandle};
+use host::TaskHandle;
 use host::metrics::BusyMeter;
-use host::{Clock, TaskHandle};
 use parking_lot::Mutex;
 use protocol::checkpoints::CheckpointId;
 use protocol::instance::ProcessOrder;
@@ -20,14 +21,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
-use storage::Listener;
 use tokio::sync::oneshot;
-
-/// Maximum number of orders waiting for a worker before further commits are held back.
-const ORDERS_MAX: usize = 10_000;
-/// Interval for checking whether the workers have caught up.
-const LOOK_AGAIN: Duration = Duration::from_millis(1);
 
 /// This node's process of a replica. It keeps running when the CLUSTER's leader changes.
 pub struct Process {
@@ -68,7 +62,7 @@ impl Process {
             checkpoints_all: views.is_some_and(|views| views.config().memory_bytes == Some(0)),
             ..ReplicaConfig::default()
         };
-        let (state, listener) = storage.listen();
+        let tables = ReplicaTables::new(storage);
         let sessions = Sessions::new(admission.clone());
         let (responses, store) = (Arc::clone(&sessions), context.checkpoints.clone());
         let respond = move |response| {
@@ -80,13 +74,13 @@ impl Process {
         let (handle, links) = Replica::spawn(
             config,
             process,
-            Arc::new(storage.clone()),
+            tables.clone(),
             Arc::new(respond),
             Arc::clone(&host.clock),
             &*host.spawn,
         )?;
-        handle.tables_are_at(state.upper());
-        let follow = follow(listener, handle.clone(), Arc::clone(&host.clock));
+        tables.pass_on(&handle);
+        let follow = tables.feed(handle.clone(), Arc::clone(&host.clock));
         let follow = BusyMeter::named("replica-feed").meter(follow);
         let feed = host.spawn.spawn("replica-feed", Box::pin(follow));
         if let Some(store) = &context.checkpoints {
@@ -220,19 +214,5 @@ pub struct FeedGuard<'a>(&'a Process, u64);
 impl Drop for FeedGuard<'_> {
     fn drop(&mut self) {
         drop(self.0.take_feed(self.1));
-    }
-}
-
-/// Passes on commits in log order. While the workers are far behind, commits wait in the listener's
-/// queue, where many are combined into one.
-async fn follow(mut listener: Listener, replica: ReplicaHandle, clock: Arc<dyn Clock>) {
-    loop {
-        listener.wait().await;
-        while replica.worker_queue_length() > ORDERS_MAX {
-            clock.sleep(LOOK_AGAIN).await;
-        }
-        for event in listener.drain() {
-            replica.follow(&event);
-        }
     }
 }
