@@ -8,13 +8,15 @@
 //! transport, are QUIC streams (`pump`).
 //!
 //! A peer is authenticated by a certificate of the environment's authority (`tls`). Then both sides
-//! exchange and check their identities (`hello`).
+//! exchange and check their identities (`hello`). Only the control lane sends frequent keep-alives
+//! (`liveness`).
 
 mod config;
 mod exchange;
 mod frame;
 mod hello;
 mod link;
+mod liveness;
 mod peers;
 mod priorities;
 mod pump;
@@ -55,6 +57,7 @@ pub use config::{Limits, QuicConfig, Timing};
 use hello::Rejection;
 pub(crate) use hello::{CLOSED_MALFORMED, CLOSED_REJECTED, CLOSED_STOPPING};
 use link::Link;
+use liveness::Watchdog;
 pub use peers::AdmittedKeys;
 use peers::Peers;
 pub use tls::TlsError;
@@ -94,6 +97,7 @@ struct Shared {
     families: Families,
     registry: SharedRegistry,
     peers: Peers,
+    watchdog: Watchdog,
     links: Mutex<Links>,
     /// The join endpoint, for nodes without a certificate.
     join_endpoint: JoinEndpoint,
@@ -167,11 +171,12 @@ impl QuicTransport {
             families,
             registry: Arc::new(Registry::default()),
             peers,
+            watchdog: Watchdog::default(),
             links: Mutex::default(),
             join_endpoint: JoinEndpoint::new(versions),
             removal: watch::Sender::new(None),
         });
-        let accept = accept(shared.clone());
+        let accept = accept_and_watch(shared.clone());
         shared.host.spawn.spawn("mesh-accept", Box::pin(accept));
         Ok(QuicTransport { shared })
     }
@@ -277,7 +282,16 @@ impl ConnectionIdGenerator for RandomIds {
     }
 }
 
-async fn accept(shared: Arc<Shared>) {
+/// Runs until the endpoint is closed.
+async fn accept_and_watch(shared: Arc<Shared>) {
+    tokio::select! {
+        biased;
+        () = accept(&shared) => {}
+        never = shared.watchdog.run(&*shared.host.clock, &shared.config) => match never {},
+    }
+}
+
+async fn accept(shared: &Arc<Shared>) {
     let strangers = PreAuthLimiter::new(shared.config.limits.unauthenticated_max);
     while let Some(incoming) = shared.endpoint.accept().await {
         if strangers.is_crowded() && !incoming.remote_address_validated() {
@@ -301,8 +315,12 @@ impl Shared {
 
     fn client(&self, lane: Lane) -> ClientConfig {
         let mut client = self.configs().1.clone();
-        if lane == Lane::Exchange {
-            let rng = self.host.rng.clone();
+        let rng = self.host.rng.clone();
+        if liveness::is_quiet(lane) {
+            client
+                .transport_config(Arc::new(self.config.quic_for_quiet(true)))
+                .initial_dst_cid_provider(Arc::new(move || liveness::marked_id(&*rng)));
+        } else if lane == Lane::Exchange {
             client
                 .transport_config(Arc::new(self.config.quic_for_exchange(true)))
                 .initial_dst_cid_provider(Arc::new(move || exchange::marked_id(&*rng)));
@@ -311,11 +329,15 @@ impl Shared {
     }
 
     fn accept(&self, incoming: Incoming) -> Result<Connecting, ConnectionError> {
-        if !exchange::is_marked(&incoming) {
+        let transport = if liveness::is_marked(&incoming) {
+            self.config.quic_for_quiet(false)
+        } else if exchange::is_marked(&incoming) {
+            self.config.quic_for_exchange(false)
+        } else {
             return incoming.accept();
-        }
+        };
         let mut server = self.configs().0.clone();
-        server.transport_config(Arc::new(self.config.quic_for_exchange(false)));
+        server.transport_config(Arc::new(transport));
         incoming.accept_with(Arc::new(server))
     }
 

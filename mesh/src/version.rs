@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-use repr::Level;
+use repr::{Feature, Level};
 
 /// The newest version that this program speaks.
 pub const PROTOCOL_VERSION: u16 = PROTOCOL_VERSION_OLDEST + Level::NEWEST.0 as u16;
@@ -51,6 +51,11 @@ impl Versions {
         let steps = u16::try_from(level.0).unwrap_or(u16::MAX);
         let version = PROTOCOL_VERSION_OLDEST.saturating_add(steps);
         version.clamp(*self.known.start(), self.newest())
+    }
+
+    /// The first version that has the feature.
+    pub(crate) fn of_feature(feature: Feature) -> u16 {
+        Versions::default().of_level(feature.level())
     }
 
     /// Speaks the version of this level from now on, on new connections. The version never goes

@@ -41,7 +41,8 @@ pub(super) fn connection_window(less: u32) -> VarInt {
 /// Timeouts and retry intervals of connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// Keep-alive interval of idle connections, on the side that made them.
+    /// Keep-alive interval of idle connections, on the side that made them. The control lane's
+    /// keep-alives stand for those of the Raft, peek and bulk lanes.
     pub keep_alive: Duration,
     /// Idle timeout of a connection. After it, everything that waits on the connection fails.
     /// The exchange lane has [`EXCHANGE_IDLE_TIMEOUT`] instead.
@@ -179,6 +180,17 @@ impl QuicConfig {
         } else {
             limit_pre_auth(&mut config)
         };
+        config
+    }
+
+    /// As [`QuicConfig::quic`], for a quiet connection. QUIC's timers only have to notice a failure of
+    /// this connection alone: `liveness` notices one of the peer or the network.
+    pub(super) fn quic_for_quiet(&self, dialing: bool) -> TransportConfig {
+        const TIMER_FACTOR: u32 = 16;
+        let mut config = self.quic(dialing);
+        config
+            .max_idle_timeout(IdleTimeout::try_from(self.timing.idle_timeout * TIMER_FACTOR).ok())
+            .keep_alive_interval(dialing.then_some(self.timing.keep_alive * TIMER_FACTOR));
         config
     }
 

@@ -333,7 +333,7 @@ async fn answers(clock: &dyn Clock, connections: &[Connection], mut was_reset: b
 
 /// Makes the peer acknowledge something. quinn does not expose QUIC's ping, but a receive window
 /// that grows by a byte is announced to the peer, which has to acknowledge that.
-fn provoke_ack(connection: &Connection) {
+pub(super) fn provoke_ack(connection: &Connection) {
     connection.set_receive_window(connection_window(1));
     connection.set_receive_window(connection_window(0));
 }

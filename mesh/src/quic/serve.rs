@@ -105,6 +105,9 @@ async fn greet(
         .peers
         .meet(clock, &theirs.identity, theirs.lane, connection);
     met.await?;
+    shared
+        .watchdog
+        .watch(proven.name.node, theirs.lane, connection);
     shared.config.trust(connection);
     hello::write(&mut send, &mine).await?;
     // A node that can reach this one can most likely be reached.

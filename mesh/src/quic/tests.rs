@@ -9,6 +9,7 @@ mod exchange;
 mod failures;
 mod handshake;
 mod hostile;
+mod liveness;
 mod traffic;
 
 use super::*;

@@ -23,9 +23,13 @@ use tokio::sync::watch;
 
 /// Interval between requests to each other node.
 const ASK_EVERY: Duration = Duration::from_millis(500);
-/// Every second round, starting with the first, also pings each lane. That opens the connections of
+/// Every second round, starting with the first, also pings the lanes. That opens the connections of
 /// lanes that have not been used.
 const PING_ROUNDS: u64 = 2;
+/// Only the control lane's round trip decides anything. The others are pinged once in this many rounds,
+/// when they have `PINGS_MIN` round trips.
+const OTHER_PING_ROUNDS: u64 = 10;
+const PINGS_MIN: usize = 3;
 /// Number of recorded round trips per lane.
 const PINGS_MAX: usize = 31;
 /// Time for other nodes to confirm that they have the same state as this one.
@@ -104,8 +108,8 @@ impl Neighbours {
         self.env.neighbours.lock().clone()
     }
 
-    /// The median round trip of pings on a lane in the last half minute. Pings need no processing,
-    /// so this is the pure network latency.
+    /// The median round trip of pings on a lane, of the control lane in the last half minute. Pings need
+    /// no processing, so this is the pure network latency.
     pub fn round_trip(&self, node: NodeId, lane: Lane) -> Option<Duration> {
         let pings = self.pings.lock();
         let mut last: Vec<Duration> = pings.get(&(node, lane))?.iter().copied().collect();
@@ -113,7 +117,13 @@ impl Neighbours {
         last.get(last.len() / 2).copied()
     }
 
-    async fn ping(&self, node: NodeId, lane: Lane) {
+    /// Pings the lane if that is due in this round.
+    async fn ping(&self, node: NodeId, lane: Lane, round: u64) {
+        let recorded = self.pings.lock().get(&(node, lane)).map(VecDeque::len);
+        let is_known = lane != Lane::Control && recorded >= Some(PINGS_MIN);
+        if is_known && !round.is_multiple_of(OTHER_PING_ROUNDS) {
+            return;
+        }
         let (transport, clock) = (&*self.transport, &*self.host.clock);
         let Ok(round_trip) = mesh::ping(transport, clock, node, lane, ANSWER_WITHIN).await else {
             return;
@@ -156,7 +166,7 @@ impl Neighbours {
             futures::future::join_all(asks).await;
             self.log_slow_links(&others, &mut slow);
             if round.is_multiple_of(PING_ROUNDS) {
-                let lanes = |node: NodeId| Lane::PERMANENT.map(|lane| self.ping(node, lane));
+                let lanes = |node: NodeId| Lane::PERMANENT.map(|lane| self.ping(node, lane, round));
                 futures::future::join_all(others.into_iter().flat_map(lanes)).await;
             }
             self.host.clock.sleep(ASK_EVERY).await;

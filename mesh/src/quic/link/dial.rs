@@ -115,7 +115,9 @@ impl From<ConnectionError> for Reason {
             ConnectionError::Reset => {
                 Reason::Ended("it has restarted, or had dropped the connection".to_owned())
             }
-            ConnectionError::LocallyClosed => Reason::Ended("this node closed it".to_owned()),
+            ConnectionError::LocallyClosed => {
+                Reason::Ended("this node closed it, for example after an idle timeout".to_owned())
+            }
             error @ (ConnectionError::VersionMismatch | ConnectionError::CidsExhausted) => {
                 Reason::Ended(error.to_string())
             }
@@ -272,7 +274,11 @@ impl EstablishedConnection {
             .meet(clock, &self.them, self.lane, &self.connection)
             .await;
         match met {
-            Ok(()) => Ok(self),
+            Ok(()) => {
+                let peer = self.them.name.node;
+                shared.watchdog.watch(peer, self.lane, &self.connection);
+                Ok(self)
+            }
             Err(error) => Err(refused(&self.connection, error).await),
         }
     }

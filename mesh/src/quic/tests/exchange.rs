@@ -10,14 +10,16 @@ use tokio::time::{sleep, timeout};
 const STREAM: Kind = Kind(600);
 
 /// Node 1 reaches node 2 through a proxy, which drops all packets while `cut` is set.
-struct Pair {
-    one: QuicTransport,
-    two: QuicTransport,
-    cut: Arc<AtomicBool>,
+pub(super) struct Pair {
+    pub one: QuicTransport,
+    pub two: QuicTransport,
+    pub cut: Arc<AtomicBool>,
+    /// How many packets the proxy has received.
+    pub packets: Arc<AtomicU64>,
 }
 
 impl Pair {
-    async fn start(world: &World) -> Pair {
+    pub async fn start(world: &World) -> Pair {
         let [one, two] = [1, 2].map(|node| {
             let mut config = world.config(node);
             config.timing = Timing {
@@ -31,20 +33,28 @@ impl Pair {
         one.set_peer(NodeId(2), &proxy.local_addr().unwrap().to_string());
         let cut = Arc::<AtomicBool>::default();
         let (is_cut, left, right) = (cut.clone(), one.local_address(), two.local_address());
+        let packets = Arc::<AtomicU64>::default();
+        let counter = packets.clone();
         tokio::spawn(async move {
             let mut packet = [0; 2048];
             while let Ok((bytes, from)) = proxy.recv_from(&mut packet).await {
+                counter.fetch_add(1, Relaxed);
                 if !is_cut.load(Relaxed) {
                     let to = if from == left { right } else { left };
                     let _ = proxy.send_to(&packet[..bytes], to).await;
                 }
             }
         });
-        Pair { one, two, cut }
+        Pair {
+            one,
+            two,
+            cut,
+            packets,
+        }
     }
 
     /// A new stream, as node 1 and as node 2 see it.
-    async fn stream(&self, lane: Lane) -> [Stream; 2] {
+    pub async fn stream(&self, lane: Lane) -> [Stream; 2] {
         let (accept, mut accepted) = mpsc::unbounded_channel();
         let handler = move |_: Request, stream: Stream| -> BoxFuture<'static, ()> {
             accept.send(stream).unwrap();
@@ -62,7 +72,7 @@ fn bulk_frame() -> Bytes {
     vec![7; 256 << 10].into()
 }
 
-async fn assert_lost(stream: &mut Stream, within: Duration) {
+pub(super) async fn assert_lost(stream: &mut Stream, within: Duration) {
     let read = timeout(within, stream.receiver.next()).await;
     assert!(
         matches!(read, Ok(Some(Err(StreamError::Lost(_))))),

@@ -221,5 +221,7 @@ features! {
         TimestampIntervals,
         /// One grant, one command and one report stand for all idle dataflows of a CLUSTER.
         CommonFrontiers,
+        /// The keep-alives of the control lane stand for those of the Raft, peek and bulk lanes.
+        QuietLanes,
     }
 }
