@@ -40,10 +40,6 @@ impl DataflowUses {
         self.0.values().copied()
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     /// The old and the new use of each dataflow that differs from `before`. The parts that both share
     /// are not visited.
     pub fn changes_since<'a>(

@@ -66,7 +66,7 @@ impl DesiredDataflows {
         self.by_id.keys().copied()
     }
 
-    /// Those of the ids that are desired, each after the ones among them that it imports.
+    /// The desired dataflows among `ids`, ordered so that an importer comes after its imports.
     pub(crate) fn in_creation_order(
         &self,
         ids: impl IntoIterator<Item = GlobalId>,
@@ -75,7 +75,7 @@ impl DesiredDataflows {
         creation_order(ids.filter_map(|id| Some((id, &self.get(&id)?.dataflow))))
     }
 
-    /// Those of the ids that are desired, and all that they import, directly or through others.
+    /// The desired dataflows among `pending`, and all that they import, directly or through others.
     pub(crate) fn with_imports(&self, mut pending: Vec<GlobalId>) -> BTreeSet<GlobalId> {
         let mut found = BTreeSet::new();
         while let Some(id) = pending.pop() {

@@ -194,9 +194,9 @@ fn live(queues: &Queues) -> impl Iterator<Item = Arc<Queue>> {
 }
 
 /// All existing listeners.
-pub(crate) struct Listeners(Mutex<Registry>);
+pub(crate) struct Listeners(Mutex<ListenerRegistry>);
 
-struct Registry {
+struct ListenerRegistry {
     /// The state that was published last.
     newest: Arc<State>,
     last_number: u64,
@@ -207,7 +207,7 @@ struct Registry {
     awaiting_time: Queues,
 }
 
-impl Registry {
+impl ListenerRegistry {
     fn new_queue(&mut self) -> Arc<Queue> {
         let prune = |queues: &mut Queues| {
             queues.retain(|_, queue| queue.strong_count() > 0);
@@ -246,7 +246,7 @@ impl Registry {
 
 impl Listeners {
     pub(crate) fn new(state: Arc<State>) -> Arc<Listeners> {
-        Arc::new(Listeners(Mutex::new(Registry {
+        Arc::new(Listeners(Mutex::new(ListenerRegistry {
             newest: state,
             last_number: 0,
             all: Queues::new(),

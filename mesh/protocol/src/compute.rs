@@ -164,8 +164,8 @@ pub enum Response {
     CommonFrontiers {
         epoch: Epoch,
         frontiers: Vec<(GlobalId, Timestamp, Option<Timestamp>)>,
-        /// Those of `frontiers` that are idle from now on, until they are in `frontiers` again or their
-        /// dataflow ends.
+        /// The exports in `frontiers` that are idle from now on, until they are in `frontiers` again or
+        /// their dataflow ends.
         idle: Vec<GlobalId>,
         /// The upper of all idle exports.
         tables_upper: Timestamp,

@@ -50,11 +50,11 @@ pub(super) fn is_marked(incoming: &Incoming) -> bool {
 #[derive(Default)]
 pub(super) struct Watchdog {
     /// By the peer, and by whether this node has dialed. No list is empty.
-    connections: Mutex<BTreeMap<(NodeId, bool), Vec<Watched>>>,
+    connections: Mutex<BTreeMap<(NodeId, bool), Vec<WatchedConnection>>>,
     added: Notify,
 }
 
-struct Watched {
+struct WatchedConnection {
     connection: Connection,
     is_quiet: bool,
     /// The number of datagrams received up to the last tick.
@@ -63,7 +63,7 @@ struct Watched {
     silent_ticks: u32,
 }
 
-impl Watched {
+impl WatchedConnection {
     /// Whether anything has arrived since the last call.
     fn has_heard(&mut self) -> bool {
         let received = self.connection.stats().udp_rx.datagrams;
@@ -82,7 +82,7 @@ impl Watchdog {
             return;
         }
         let key = (peer, connection.side().is_client());
-        self.lock().entry(key).or_default().push(Watched {
+        self.lock().entry(key).or_default().push(WatchedConnection {
             connection: connection.clone(),
             is_quiet: is_quiet(lane),
             received: 0,
@@ -107,7 +107,7 @@ impl Watchdog {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(NodeId, bool), Vec<Watched>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(NodeId, bool), Vec<WatchedConnection>>> {
         self.connections
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -115,7 +115,12 @@ impl Watchdog {
 }
 
 /// Checks the open connections of one peer and direction.
-fn tick(connections: &mut [Watched], has_dialed: bool, is_peer_quiet: bool, timing: &Timing) {
+fn tick(
+    connections: &mut [WatchedConnection],
+    has_dialed: bool,
+    is_peer_quiet: bool,
+    timing: &Timing,
+) {
     let (mut has_control, mut control_has_heard) = (false, false);
     for control in connections.iter_mut().filter(|of| !of.is_quiet) {
         has_control = true;

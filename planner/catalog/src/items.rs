@@ -106,7 +106,7 @@ impl Items {
         self.paired_with(&self.maintained_by_cluster, cluster)
     }
 
-    /// Those of them whose plans read the shard, directly or through other objects.
+    /// Items of this CLUSTER whose plans read the shard, directly or through other objects.
     pub fn readers_of(
         &self,
         cluster: ClusterId,

@@ -138,7 +138,7 @@ impl Catalog {
             .chain(self.transitional_dataflows())
     }
 
-    /// Those of one CLUSTER.
+    /// The dataflows that should be running on one CLUSTER.
     pub fn dataflows_on(&self, cluster: ClusterId) -> impl Iterator<Item = (GlobalId, &Plan)> {
         let transitional = self.transitional_dataflows();
         self.current_dataflows(self.items.maintained_on(cluster))

@@ -248,7 +248,7 @@ pub struct Usage {
 
 /// The usage of one owner of state, and the worker's request to lower it.
 pub struct Account {
-    /// Its key in the budget, if it has one.
+    /// The account's key in the budget; 0 without a budget.
     number: u64,
     changed: ChangeSignal,
     usage: Cell<Usage>,
