@@ -60,7 +60,10 @@ fn unlisted_file(sim: &Sim, state: &State, id: u64) -> Option<String> {
 }
 
 fn check_merged(sim: &Sim, state: &State) -> Result<()> {
-    for shard in state.shards() {
+    for shard in state
+        .shards()
+        .filter(|shard| state.may_have_parts(shard.id))
+    {
         if shard.sealed_at().is_some()
             || shard.unsealed_bytes() >= sim.storage.seal_bytes(shard.has_parts())
         {

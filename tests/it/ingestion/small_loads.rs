@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use super::webhooks::{added, post};
 use crate::support::mesh::{form_with, sessions};
-use crate::support::node::{Node, all, column, patient, refusal, run};
+use crate::support::node::{Node, all, column, refusal, run};
 use crate::support::wait::{soon, until};
 
 const LOGGED: &str = "clusterd_wal_written_bytes_total";
@@ -19,10 +19,7 @@ const ROW_BYTES: usize = 1000;
 const BATCH_BYTES: f64 = (BATCH_ROWS * ROW_BYTES) as f64;
 
 async fn four_nodes() -> (Mesh, TempDir) {
-    form_with(4, |launch: Launch| {
-        patient(launch).args(&["--tail-bytes", "16MB"])
-    })
-    .await
+    form_with(4, |launch: Launch| launch.args(&["--tail-bytes", "16MB"])).await
 }
 
 /// Sends one batch, whose rows refer to parent 1.

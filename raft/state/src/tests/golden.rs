@@ -618,6 +618,11 @@ fn the_properties_of_an_item_keep_their_bytes_and_go_with_it() {
         repr::codec::encode(1, &properties),
         [1, 4, 0, 7, 8, 1, 1, 0, 0, 0, 0, 2, 3, 9]
     );
+    // Feature level 3 has only the others.
+    let properties = ItemProperties {
+        timestamp_interval_us: None,
+        ..properties
+    };
     let table = GlobalId(16384);
     for level in [Level(3), Level(4)] {
         let mut state = with_tables();
