@@ -170,16 +170,17 @@ fn is_full(state: &State, config: &StorageConfig, shard: &Shard) -> bool {
         && state.may_have_parts(shard.id)
 }
 
-/// The largest tail, if all together are full.
+/// The largest tail, if all together are full. Tails that have to stay in memory do not count, because
+/// no flush would make up for them.
 fn largest_of_full_tails(state: &State, config: &StorageConfig) -> Option<ShardId> {
-    let tails = || {
-        state
-            .shards()
-            .map(|shard| (shard.unsealed_bytes(), shard.id))
-    };
-    if tails().map(|(bytes, _)| bytes).sum::<usize>() < TAILS * config.tail_bytes {
-        return None;
-    }
-    let flushable = tails().filter(|(bytes, id)| *bytes > 0 && state.may_have_parts(*id));
-    flushable.max().map(|(_, id)| id)
+    let tails = state
+        .shards()
+        .map(|shard| (shard.unsealed_bytes(), shard.id));
+    let tails = Vec::from_iter(tails.filter(|(bytes, id)| *bytes > 0 && state.may_have_parts(*id)));
+    let are_full = tails.iter().map(|(bytes, _)| bytes).sum::<usize>() >= TAILS * config.tail_bytes;
+    tails
+        .into_iter()
+        .max()
+        .filter(|_| are_full)
+        .map(|(_, id)| id)
 }

@@ -14,7 +14,7 @@
 //! committed. So a queue may send a second entry while its first is in flight, once half of its recently
 //! active writers are waiting. On a slow network more entries overlap, see [`crate::env::pacing`].
 
-use super::window::{QUANTUM_BYTES, Window};
+use super::window::{Departure, QUANTUM_BYTES, Window};
 use crate::env::pacing::BatchPacer;
 use host::Instant;
 use repr::ClusterId;
@@ -31,7 +31,7 @@ const LIGHT_ENTRIES_MAX_ON_SLOW_NETWORK: usize = 32;
 /// A second entry in flight has at least this many transactions.
 const SECOND_TXNS_MIN: usize = 4;
 /// The least window for the transactions of a CLUSTER that writes alone.
-const UNCONTENDED_QUANTA_MIN: usize = 8;
+const UNCONTENDED_BYTES_MIN: usize = 8 * QUANTUM_BYTES;
 /// A CLUSTER writes alone if no other has written for this long.
 const CONTENDED_FOR: Duration = Duration::from_secs(5);
 /// The log carries about 40 MB/s, so a byte is worth this much time of apply.
@@ -68,7 +68,7 @@ pub(super) struct Flight {
     shares: Vec<Share>,
     sent: Instant,
     /// `None` if the proposal is light.
-    heavy: Option<HeavyFlight>,
+    heavy: Option<Departure>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -84,12 +84,6 @@ impl FlightEnd {
     pub fn applied(apply_time: Option<Duration>) -> FlightEnd {
         apply_time.map_or(FlightEnd::AppliedElsewhere, FlightEnd::AppliedHere)
     }
-}
-
-struct HeavyFlight {
-    cost: usize,
-    was_first: bool,
-    round_trip: Option<Duration>,
 }
 
 /// One queue's part of a proposal.
@@ -209,7 +203,7 @@ impl<T, C> FairQueues<T, C> {
     }
 
     pub fn window_chunks(&self) -> usize {
-        self.window.quanta()
+        self.window.bytes().div_ceil(QUANTUM_BYTES)
     }
 
     /// `is_own`: the request comes from a writer on this node, not from another gateway.
@@ -318,20 +312,19 @@ impl<T, C> FairQueues<T, C> {
     }
 
     fn next_heavy(&mut self, conditions: &Conditions) -> Option<NextStep<T, C>> {
-        let (is_contended, quanta) = (self.is_contended(conditions), self.window.quanta());
-        let txn_quanta = if is_contended {
-            quanta
+        let (is_contended, window) = (self.is_contended(conditions), self.window.bytes());
+        let txn_window = if is_contended {
+            window
         } else {
-            quanta.max(UNCONTENDED_QUANTA_MIN)
+            window.max(UNCONTENDED_BYTES_MIN)
         };
-        let has_room = |queue: &Queue<T, C>, quanta: usize| {
-            self.heavy_cost < quanta * QUANTUM_BYTES
-                || !conditions.is_leader && queue.heavy_in_flight == 0
+        let has_room = |queue: &Queue<T, C>, window: usize| {
+            self.heavy_cost < window || !conditions.is_leader && queue.heavy_in_flight == 0
         };
         let ready = self.queues.iter().filter_map(|(id, queue)| {
-            let has_chunk = !queue.chunks.is_empty() && has_room(queue, quanta);
+            let has_chunk = !queue.chunks.is_empty() && has_room(queue, window);
             let has_txns =
-                queue.has_heavy_batch(conditions, is_contended) && has_room(queue, txn_quanta);
+                queue.has_heavy_batch(conditions, is_contended) && has_room(queue, txn_window);
             let sends_chunk = has_chunk && !(has_txns && queue.has_sent_chunk_last);
             (has_chunk || has_txns).then_some((queue.served, *id, sends_chunk))
         });
@@ -361,9 +354,9 @@ impl<T, C> FairQueues<T, C> {
         let flight = Flight {
             shares: vec![share],
             sent: conditions.now,
-            heavy: Some(HeavyFlight {
+            heavy: Some(Departure {
                 cost,
-                was_first: self.heavy_cost == 0,
+                ahead: self.heavy_cost,
                 round_trip: conditions.round_trip,
             }),
         };
@@ -377,7 +370,7 @@ impl<T, C> FairQueues<T, C> {
                 self.heavy_cost -= heavy.cost;
                 if end != FlightEnd::NotApplied {
                     let took = now.since(flight.sent);
-                    self.window.adapt(took, heavy.was_first, heavy.round_trip);
+                    self.window.adapt(heavy, took);
                 }
             }
             None => self.light_entries -= 1,

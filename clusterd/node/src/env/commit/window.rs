@@ -1,51 +1,62 @@
 //! How much heavy work may be on its way to the log.
 //!
-//! The log is first in, first out, so a small commit waits for all that is in flight. The window grows
-//! while proposals take hardly longer than one that had nothing before it, and shrinks otherwise. So it
-//! covers the delay of the network and the disks, but builds no long queue.
+//! The log is first in, first out, so a small commit waits for all that is in flight. Each proposal
+//! shows the log's rate: the cost that was in flight when it left, divided by its time. The window is
+//! the cost that passes at this rate in somewhat more than the time of a proposal that waits for no
+//! other. So it covers the delay of the network and the disks, but builds no long queue.
 
 use std::time::Duration;
 
 /// The most that a queue adds to an entry, unless a single request is larger. Applying it takes about
-/// a millisecond. It is also the step of the window.
+/// a millisecond.
 pub(super) const QUANTUM_BYTES: usize = 256 << 10;
-const QUANTA_MAX: usize = 32;
+const BYTES_MAX: usize = 32 * QUANTUM_BYTES;
 
 pub(super) struct Window {
-    quanta: usize,
+    bytes: usize,
     /// The time of a proposal that has waited for no other.
     base: Duration,
+}
+
+/// The state of the log when a heavy proposal left.
+pub(super) struct Departure {
+    /// The cost of the proposal itself.
+    pub cost: usize,
+    /// The cost of the heavy proposals that were in flight before it.
+    pub ahead: usize,
+    pub round_trip: Option<Duration>,
 }
 
 impl Default for Window {
     fn default() -> Window {
         Window {
-            quanta: 1,
+            bytes: QUANTUM_BYTES,
             base: Duration::ZERO,
         }
     }
 }
 
 impl Window {
-    pub fn quanta(&self) -> usize {
-        self.quanta
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 
-    /// Notes the time of a heavy proposal. `was_first`: no other was in flight when it was sent.
-    pub fn adapt(&mut self, took: Duration, was_first: bool, round_trip: Option<Duration>) {
-        self.base = if was_first { took } else { self.base.min(took) };
-        let allowed = (self.base * 3 / 4).min(round_trip.unwrap_or(Duration::MAX));
-        let quanta = if took - self.base < allowed {
-            self.quanta + 1
+    pub fn adapt(&mut self, departure: &Departure, took: Duration) {
+        let took = took.max(Duration::from_micros(1));
+        self.base = if departure.ahead == 0 {
+            took
         } else {
-            self.quanta - 1
+            self.base.min(took)
         };
-        // A proposal that was alone says nothing about a window that is not in use.
-        let most = if was_first {
-            2.max(self.quanta)
+        let queued_max = (self.base * 3 / 4).min(departure.round_trip.unwrap_or(Duration::MAX));
+        let in_flight = (departure.ahead + departure.cost) as f64;
+        let bytes = (in_flight * (self.base + queued_max).div_duration_f64(took)) as usize;
+        // A quick proposal in a window that was not full says nothing against that window.
+        let least = if took - self.base < queued_max {
+            self.bytes
         } else {
-            QUANTA_MAX
+            QUANTUM_BYTES
         };
-        self.quanta = quanta.clamp(1, most);
+        self.bytes = bytes.clamp(least, BYTES_MAX);
     }
 }
