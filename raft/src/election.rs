@@ -162,7 +162,7 @@ fn has_live_leader(shared: &Shared, raft: &Raft<Types, Machine>) -> bool {
 }
 
 /// The next multiple of the interval: all groups send their heartbeats at the same moments.
-fn next_beat(now: Instant, interval: Duration) -> Instant {
+pub(crate) fn next_beat(now: Instant, interval: Duration) -> Instant {
     let interval = u64::try_from(interval.as_nanos())
         .unwrap_or(u64::MAX)
         .max(1);

@@ -716,7 +716,8 @@ impl Script {
             Some("clusters") => {
                 let votes = |life: &Life| {
                     let groups = life.adapter.clusters().groups();
-                    let mut counts = groups.iter().map(|group| group.status.voters.len());
+                    let settled = groups.iter().filter(|group| !group.status.joint);
+                    let mut counts = settled.map(|group| group.status.voters.len());
                     counts.any(|count| Some(count) == voters)
                 };
                 let fits = || sim.running().iter().all(|(_, life)| votes(life));

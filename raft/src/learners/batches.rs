@@ -12,6 +12,7 @@ use futures::stream::BoxStream;
 use host::Instant;
 use openraft::raft::AppendEntriesRequest;
 
+use crate::election::next_beat;
 use crate::machine::Shared;
 use crate::peers::Peers;
 use crate::types::Types;
@@ -66,6 +67,7 @@ impl BatchedRequests {
         let last = self.wal.state(shared.config.group).last;
         // A request has a limited size. The rest of the batch follows at once.
         let has_more = last_sent.is_some_and(|sent| last.is_some_and(|last| sent < last.index));
-        (!has_more).then(|| now + BATCH_EVERY)
+        // The batches of all learners leave together with the heartbeats, and share their wake-ups.
+        (!has_more).then(|| next_beat(now, BATCH_EVERY))
     }
 }
