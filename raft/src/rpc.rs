@@ -41,9 +41,9 @@ pub enum RpcKind {
     /// Like [`RpcKind::AppendEntries`], but the entry before these is in an earlier request, for
     /// which the receiver waits. See [`crate::Peers::accept_pipelining`].
     AppendNext,
-    /// A learner tells its leader that it is in use, see [`crate::learners`]. The body is its id.
+    /// A learner tells its leader that it is in use, see `crate::learners`. The body is its id.
     InUse,
-    /// The leader asks a parent to deliver an append to a learner: a [`Delivery`].
+    /// The leader asks a parent to deliver an append to a learner: a `Delivery`.
     Deliver,
     /// An [`RpcKind::AppendEntries`] that a parent delivers.
     DeliveredEntries,

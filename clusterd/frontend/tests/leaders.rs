@@ -126,7 +126,7 @@ async fn open_env(
         storage::StorageConfig::for_memory(1 << 30),
     )
     .expect("a directory");
-    let (machine, _, storage) = Machine::new(&files, &host);
+    let (machine, _, storage) = Machine::new(&files, host);
     let notes = machine.notes();
     let peers = MeshPeers::new(Arc::clone(transport), storage.clone());
     let group = RaftGroup::start(config, host, Arc::clone(&wal), machine, peers, fatal_hook());
