@@ -959,10 +959,16 @@ async fn only_the_node_of_a_replica_takes_snapshots_and_they_report_errors() {
     // The leader changes between the rounds, so the replica's node does not lead in all of them.
     for _ in 0..3 {
         for node in &nodes.nodes {
-            let request = read_of_index(node).await;
-            let snapshot = node.clusters.snapshot(cluster, &request).await;
-            let rows = snapshot.expect("no error").map(|snapshot| snapshot.rows());
-            assert_eq!(rows, (node.id == host.id).then_some(20_000));
+            // Until a new leader has connected to the replica, its node has no snapshot either.
+            let is_as_expected = async || {
+                let request = read_of_index(node).await;
+                let snapshot = node.clusters.snapshot(cluster, &request).await;
+                let rows = snapshot.expect("no error").map(|snapshot| snapshot.rows());
+                let expected = (node.id == host.id).then_some(20_000);
+                assert!(rows.is_none() || rows == expected, "{rows:?}");
+                rows == expected
+            };
+            until("the replica's node takes a snapshot", is_as_expected).await;
         }
         let (leader, _) = nodes.leader(cluster, first).await;
         leader.clusters.hand_over().await;
