@@ -6,6 +6,7 @@
 mod new;
 mod pins;
 mod read;
+mod sync_interval;
 mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -99,6 +100,7 @@ pub struct PartFiles {
     remote_damage: Mutex<BTreeSet<(PartId, NodeId)>>,
     /// The sums of [`Store::note_skipped`] since they were last taken.
     skipped: Mutex<BTreeMap<PartId, u64>>,
+    sync_interval: sync_interval::SyncInterval,
     written_bytes: IntCounter,
 }
 
@@ -132,6 +134,7 @@ impl PartFiles {
             missing: Mutex::default(),
             remote_damage: Mutex::default(),
             skipped: Mutex::default(),
+            sync_interval: sync_interval::SyncInterval::default(),
             written_bytes,
         });
         for name in files

@@ -1,5 +1,6 @@
 //! Writes files. A file gets the name of its part only when it is complete and synced.
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,15 +12,14 @@ use repr::{SqlError, SqlState};
 
 use super::{PartFiles, TEMPORARY, file_error};
 
-/// A sync of the log may have to wait for one of a part, so those are kept short.
-const SYNC_EVERY_BYTES: u64 = 16 << 20;
-
 struct TemporaryFile {
     files: Arc<PartFiles>,
     id: PartId,
     path: PathBuf,
     file: Box<dyn DiskFile>,
     len: u64,
+    /// The length at which the file is synced next.
+    sync_at: u64,
     is_renamed: bool,
 }
 
@@ -37,6 +37,7 @@ impl TemporaryFile {
             .and_then(|()| disk.open(&path, OpenMode::CreateNew));
         let file = file.map_err(|error| file_error("create", id, &error))?;
         Ok(TemporaryFile {
+            sync_at: files.sync_interval.bytes(),
             files,
             id,
             path,
@@ -53,7 +54,7 @@ impl TemporaryFile {
             ..
         } = &*self.files;
         (config.interrupt)()?;
-        let (start, len) = (self.len, bytes.len() as u64);
+        let len = bytes.len() as u64;
         if !self.files.has_room_for(len) {
             return Err(SqlError::new(
                 SqlState::DISK_FULL,
@@ -63,19 +64,26 @@ impl TemporaryFile {
                 "Free some space. Reads, TRUNCATE, DROP and DELETE of a few rows still work.",
             ));
         }
-        self.len += len;
         written_bytes.inc_by(len);
-        let sync = |()| {
-            if start / SYNC_EVERY_BYTES < self.len / SYNC_EVERY_BYTES {
-                self.file.sync_data()
-            } else {
-                Ok(())
-            }
-        };
-        self.file
-            .write_at(start, bytes)
-            .and_then(sync)
+        self.write(bytes)
             .map_err(|error| file_error("write", self.id, &error))
+    }
+
+    fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        let (clock, interval) = (&self.files.host.clock, &self.files.sync_interval);
+        while !bytes.is_empty() {
+            if self.len == self.sync_at {
+                let began = clock.now();
+                self.file.sync_data()?;
+                interval.note_sync(clock.now().since(began));
+                self.sync_at += interval.bytes();
+            }
+            let (piece, rest) = bytes.split_at(bytes.len().min((self.sync_at - self.len) as usize));
+            self.file.write_at(self.len, piece)?;
+            self.len += piece.len() as u64;
+            bytes = rest;
+        }
+        Ok(())
     }
 
     fn finish(mut self) -> Result<()> {
