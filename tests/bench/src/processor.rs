@@ -64,6 +64,31 @@ pub async fn wait_until_idle(pid: u32) -> Result<()> {
 /// Confines all threads of a process, also later ones, to some of the cores that this program may
 /// use. Those are counted from 0.
 pub fn pin(pid: u32, cores: Range<usize>) -> Result<()> {
+    set_cores(pid, allowed_cores()?.get(cores).context("too few cores")?)
+}
+
+/// Confines this program to some of its cores, until it is dropped.
+pub struct OwnPin {
+    allowed: Vec<String>,
+}
+
+impl OwnPin {
+    pub fn new(cores: Range<usize>) -> Result<OwnPin> {
+        let allowed = allowed_cores()?;
+        pin(std::process::id(), cores)?;
+        Ok(OwnPin { allowed })
+    }
+}
+
+impl Drop for OwnPin {
+    fn drop(&mut self) {
+        if let Err(error) = set_cores(std::process::id(), &self.allowed) {
+            eprintln!("later measurements have too few cores: {error:#}");
+        }
+    }
+}
+
+fn allowed_cores() -> Result<Vec<String>> {
     let status = std::fs::read_to_string("/proc/self/status")?;
     let list = status
         .lines()
@@ -73,9 +98,12 @@ pub fn pin(pid: u32, cores: Range<usize>) -> Result<()> {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
         allowed.extend((first.parse::<u32>()?..=last.parse()?).map(|core| core.to_string()));
     }
-    let cores = allowed.get(cores).context("too few cores")?.join(",");
+    Ok(allowed)
+}
+
+fn set_cores(pid: u32, cores: &[String]) -> Result<()> {
     let output = Command::new("taskset")
-        .args(["-acp", &cores, &pid.to_string()])
+        .args(["-acp", &cores.join(","), &pid.to_string()])
         .output()
         .context("running taskset")?;
     ensure!(

@@ -2,8 +2,8 @@
 //!
 //! Of six nodes, ENV's leader and two followers are pinned to one core. They are a majority, and the
 //! leader serves the clients: one looks up keys of a view, and one inserts 200 rows a second. The
-//! other three nodes are pinned to a second core, and are the PLACEMENT of a
-//! [fast source](super::fast_source).
+//! clients run on that core, too. The other three nodes are pinned to a second core, and are the
+//! PLACEMENT of a [fast source](super::fast_source). All nodes share one disk.
 //!
 //! Each round first measures the clients while the source's CLUSTER is stopped. The source then has
 //! a backlog of ticks, and the clients are measured for as long as it works that off, at most for the
@@ -25,7 +25,7 @@ use super::testbed::Testbed;
 use super::usage::SETTLE;
 use crate::goals::Goals;
 use crate::measure::{make_keys, median, percentile};
-use crate::processor::pin;
+use crate::processor::{OwnPin, pin};
 
 const WRITE_EVERY: Duration = Duration::from_millis(5);
 const PHASE: Duration = Duration::from_secs(10);
@@ -47,6 +47,8 @@ pub async fn run(options: &Options, dir: &Path, goals: &mut Goals) -> Result<()>
             pin(testbed.mesh.node(*place).pid(), cores.clone())?;
         }
     }
+    // On the source's core, the clients would measure their own waits for the processor.
+    let _pinned = OwnPin::new(0..1)?;
 
     let (mut reads, mut writes) = (Comparison::default(), Comparison::default());
     let (time, mut rates) = (options.duration(PHASE), Vec::new());
