@@ -284,6 +284,7 @@ pub struct Env {
     apply_progress: health::ApplyProgress,
     lag_warning: health::LagWarning,
     copy_speeds: transfer::CopySpeeds,
+    flush_waits: backpressure::FlushWaits,
     pub(crate) neighbours: reports::NeighbourTable,
     pub(crate) claims: claims::Claims,
 }
@@ -315,6 +316,7 @@ impl Env {
             apply_progress: health::ApplyProgress::default(),
             lag_warning: health::LagWarning::default(),
             copy_speeds: transfer::CopySpeeds::default(),
+            flush_waits: backpressure::FlushWaits::default(),
             neighbours: reports::NeighbourTable::default(),
             claims: claims::Claims::default(),
         });

@@ -30,6 +30,8 @@ pub use rebuild::rebuild_tree;
 use crate::env::Env;
 
 const FAILURE_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// Writers may be waiting for the flush, also for that of a table which has not failed.
+const FLUSH_FAILURE_PAUSE_MAX: Duration = Duration::from_secs(4);
 
 /// A round may visit all parts, so it pauses one more interval for each multiple of this number.
 const PARTS_PER_PAUSE: usize = 20_000;
@@ -52,6 +54,7 @@ pub fn start(env: &Arc<Env>, host: &Host, gateway: Gateway) {
         job,
         every,
         pause: every,
+        failure_pause_max: FAILURE_PAUSE_MAX,
     };
     let second = Duration::from_secs(1);
     spawn(
@@ -59,7 +62,10 @@ pub fn start(env: &Arc<Env>, host: &Host, gateway: Gateway) {
         Box::pin(flush::run(
             Arc::clone(env),
             gateway,
-            pacer("flush", flush::interval(env)),
+            Pacer {
+                failure_pause_max: FLUSH_FAILURE_PAUSE_MAX,
+                ..pacer("flush", flush::interval(env))
+            },
         )),
     );
     for lane in [merge::JobSize::Small, merge::JobSize::Large] {
@@ -99,6 +105,7 @@ struct Pacer {
     every: Duration,
     /// Doubles with each failure in a row.
     pause: Duration,
+    failure_pause_max: Duration,
 }
 
 impl Pacer {
@@ -109,7 +116,7 @@ impl Pacer {
             Err(error) if error.kind().is_intervention() => Duration::from_secs(1),
             Err(error) => {
                 tracing::warn!(job = self.job, %error, "work on parts has failed, and will be retried");
-                (self.pause * 2).clamp(Duration::from_secs(1), FAILURE_PAUSE_MAX)
+                (self.pause * 2).clamp(Duration::from_secs(1), self.failure_pause_max)
             }
         };
         if round != Ok(true) {

@@ -57,7 +57,7 @@ struct Flusher<'a> {
     env: &'a Env,
     gateway: Gateway,
     stand_in: StandIn,
-    /// When the last job of these tables has failed. They come last, so that they hold up no others.
+    /// The tables whose last job has failed, and when. Those come last, so that they hold up no others.
     failed: BTreeMap<ShardId, Instant>,
 }
 
@@ -97,7 +97,7 @@ impl Flusher<'_> {
         let jobs = due.filter_map(|shard| {
             Some(DueJob {
                 shard: shard.id,
-                id: shard.sealed_at().unwrap_or(shard.horizon()),
+                id: shard.sealed_at().unwrap_or(0),
                 rank: env.flush_rank(state, shard.id)?,
             })
         });

@@ -103,7 +103,9 @@ impl<'a> Merger<'a> {
                 rank,
             })
         });
-        let own = self.stand_in.own_turns(jobs, RUNS_MERGED_WITHIN, now);
+        let mut own = self.stand_in.own_turns(jobs, RUNS_MERGED_WITHIN, now);
+        // Otherwise the runs would stay at the limit, and each further load would wait for a merge.
+        own.extend((self.stand_in.tables()).filter(|id| !self.failed.contains_key(id)));
         let shards = Vec::from_iter(own.iter().filter_map(|id| state.shard(*id)));
         let lacking = shards
             .iter()

@@ -4,13 +4,13 @@
 //! more period than the node before it, and then does the job itself. If both finish, apply refuses the
 //! second result.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use host::Instant;
 use repr::ShardId;
 
-/// After it has stood in, a node does the table's next jobs without waiting for this long.
+/// For this long, a node that has stood in does the table's next jobs without waiting.
 const STANDS_IN_FOR: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
@@ -30,15 +30,20 @@ pub(super) struct DueJob {
 }
 
 impl StandIn {
+    /// The tables for which this node stands in at present.
+    pub fn tables(&self) -> impl Iterator<Item = ShardId> {
+        self.until.keys().copied()
+    }
+
     /// Takes all jobs that are due, and returns the tables whose jobs this node should do.
     pub fn own_turns(
         &mut self,
         jobs: impl Iterator<Item = DueJob>,
         period: Duration,
         now: Instant,
-    ) -> Vec<ShardId> {
+    ) -> BTreeSet<ShardId> {
         self.until.retain(|_, until| now < *until);
-        let (before, mut own) = (std::mem::take(&mut self.waiting), vec![]);
+        let (before, mut own) = (std::mem::take(&mut self.waiting), BTreeSet::new());
         for DueJob { shard, id, rank } in jobs {
             let seen = before.get(&shard).filter(|(seen, _)| *seen == id);
             let from = seen.map_or(now, |(_, from)| *from);
@@ -51,7 +56,7 @@ impl StandIn {
                 self.until.insert(shard, now + STANDS_IN_FOR);
             }
             if rank == 0 || self.until.contains_key(&shard) {
-                own.push(shard);
+                own.insert(shard);
             }
         }
         own
