@@ -1,7 +1,8 @@
 //! Lets a fast source bypass the log: it gathers its rows for a moment, and commits them as loads.
 //!
 //! The rate counts only rows of tables that have parts, because small tables stay in memory. Whenever a
-//! load is not possible, the same rows go through the log, and the source stops gathering.
+//! load is not possible, the same rows are committed like those of a slow source, and the source stops
+//! gathering.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,11 +24,11 @@ const FAST_BYTES_PER_SECOND: usize = 2_000_000;
 /// The least time over which a rate is measured. A fast source notices a trickle sooner.
 const MEASURE_FOR: Duration = Duration::from_secs(1);
 const MEASURE_FAST_FOR: Duration = Duration::from_millis(200);
-/// A commit with fewer bytes than the fast rate brings in this time is not worth its files. Such
-/// commits come when requests for recency end the gathering.
-const LOAD_WORTH_MILLIS_MIN: usize = 25;
-/// The same for the rows of one table.
-const TABLE_WORTH_MILLIS_MIN: usize = 8;
+/// A smaller commit is not worth its files. Such commits come when requests for recency end the
+/// gathering.
+const COMMIT_BYTES_MIN: usize = 50_000;
+/// A table with fewer bytes in a commit is not worth its files.
+const TABLE_BYTES_MIN: usize = 16_000;
 /// Each load of a commit has files of its own to sync, copy and merge. Smaller tables use the log.
 const LOADS_MAX: usize = 16;
 /// How long a load waits for merges. If they take longer, they are failing.
@@ -38,11 +39,11 @@ const FALLBACK_FOR: Duration = Duration::from_secs(5);
 pub(super) struct StreamingLoads {
     env: Arc<Env>,
     source: GlobalId,
-    pace: Mutex<Pace>,
+    rate: Mutex<SourceRate>,
 }
 
 #[derive(Default)]
-struct Pace {
+struct SourceRate {
     measured_from: Instant,
     measured_bytes: usize,
     is_fast: bool,
@@ -52,7 +53,7 @@ struct Pace {
     gathering: Option<Gathering>,
 }
 
-impl Pace {
+impl SourceRate {
     /// Adds the bytes of a commit. Returns whether the source is to use loads.
     fn note_commit(&mut self, bytes: usize, now: Instant, fast_bytes_per_second: usize) -> bool {
         self.measured_bytes += bytes;
@@ -74,19 +75,19 @@ impl Pace {
 
 impl StreamingLoads {
     pub fn new(env: &Arc<Env>, source: GlobalId) -> StreamingLoads {
-        let pace = Pace {
+        let rate = SourceRate {
             measured_from: env.host().clock.now(),
-            ..Pace::default()
+            ..SourceRate::default()
         };
         StreamingLoads {
             env: Arc::clone(env),
             source,
-            pace: Mutex::new(pace),
+            rate: Mutex::new(rate),
         }
     }
 
     pub fn gathering(&self) -> Option<Gathering> {
-        self.pace.lock().gathering
+        self.rate.lock().gathering
     }
 
     /// Takes the writes of a commit that are to bypass the log, and returns their loads. `may_load`
@@ -110,9 +111,9 @@ impl StreamingLoads {
             }
             Err(why) => {
                 tracing::info!(source = %self.source, why, "a fast source uses the log for a while");
-                let mut pace = self.pace.lock();
-                pace.uses_log_until = self.env.host().clock.now() + FALLBACK_FOR;
-                pace.gathering = None;
+                let mut rate = self.rate.lock();
+                rate.uses_log_until = self.env.host().clock.now() + FALLBACK_FOR;
+                rate.gathering = None;
                 vec![]
             }
         }
@@ -129,42 +130,46 @@ impl StreamingLoads {
             .timestamp_interval_us;
         let interval = interval.map_or(INTERVAL_DEFAULT, Duration::from_micros);
         if interval.is_zero() || !env.takes_small_loads(&state) {
-            self.pace.lock().gathering = None;
+            self.rate.lock().gathering = None;
             return vec![];
         }
         let mut sizes = sizes_in_parts(&state, writes);
         let bytes = sizes.values().sum();
         // Tiny tails are for tests, which thus reach this path with few rows.
         let fast = FAST_BYTES_PER_SECOND.min(config.tail_bytes / 4);
-        let mut pace = self.pace.lock();
-        if !pace.note_commit(bytes, now, fast) {
+        let mut rate = self.rate.lock();
+        if !rate.note_commit(bytes, now, fast) {
             return vec![];
         }
-        sizes.retain(|_, size| *size * 1000 >= fast * TABLE_WORTH_MILLIS_MIN);
-        let (tables, waits_for_merges) = (sizes.len(), pace.waits_for_merges);
+        let reaches = |bytes: usize, least: usize| bytes * FAST_BYTES_PER_SECOND >= least * fast;
+        let is_large = |size: &usize| reaches(*size, TABLE_BYTES_MIN);
+        let large_tables =
+            |sizes: &BTreeMap<_, _>| sizes.values().filter(|of| is_large(of)).count();
+        let (tables, waits_for_merges) = (large_tables(&sizes), rate.waits_for_merges);
         let has_few_runs = |id: &ShardId| !state.shard(*id).is_some_and(|of| has_too_many_runs(of));
-        pace.waits_for_merges |= sizes.keys().all(has_few_runs);
+        rate.waits_for_merges |= sizes.keys().all(has_few_runs);
         sizes.retain(|id, _| {
             (waits_for_merges || has_few_runs(id))
                 && (state.shard(*id))
                     .is_some_and(|shard| env.table_takes_small_loads(&state, shard))
         });
+        // Also if all tables are small in this commit: they are so because it has not gathered.
         if !sizes.is_empty() {
             // The rows of a table that has to use the log must stay below the size of any load.
-            let share = if sizes.len() < tables { 4 } else { 1 };
-            pace.gathering = Some(Gathering {
+            let share = if large_tables(&sizes) < tables { 4 } else { 1 };
+            rate.gathering = Some(Gathering {
                 until: now + interval,
                 bytes: config.load_bytes(true) / share,
             });
         }
-        let is_worth_files = bytes * 1000 >= fast * LOAD_WORTH_MILLIS_MIN;
+        sizes.retain(|_, size| is_large(size) && reaches(bytes, COMMIT_BYTES_MIN));
         let is_truncated = |id| {
             writes
                 .iter()
                 .any(|write| write.shard == id && write.truncate)
         };
         let mut shards = Vec::from_iter(sizes.keys().copied());
-        shards.retain(|id| is_worth_files && may_load(*id) && !is_truncated(*id));
+        shards.retain(|id| may_load(*id) && !is_truncated(*id));
         shards.sort_by_key(|id| std::cmp::Reverse(sizes[id]));
         shards.truncate(LOADS_MAX);
         shards
@@ -182,7 +187,7 @@ impl StreamingLoads {
         };
         let merged = async { applied.wait_for(has_few_runs).await.is_ok() };
         if host::within(&*env.host().clock, MERGES_WITHIN, merged).await != Some(true) {
-            self.pace.lock().waits_for_merges = false;
+            self.rate.lock().waits_for_merges = false;
             return Err("the merges of its tables are behind".to_owned());
         }
         let loads = shards
@@ -214,10 +219,10 @@ mod tests {
 
     #[test]
     fn a_source_is_fast_after_a_second_of_flood_and_slow_with_its_first_trickle() {
-        let (mut pace, mut now) = (Pace::default(), Instant::default());
+        let (mut rate, mut now) = (SourceRate::default(), Instant::default());
         let mut commit = |after_ms, bytes| {
             now = now + Duration::from_millis(after_ms);
-            pace.note_commit(bytes, now, FAST_BYTES_PER_SECOND)
+            rate.note_commit(bytes, now, FAST_BYTES_PER_SECOND)
         };
         assert!(
             !commit(60_000, 50_000_000),
