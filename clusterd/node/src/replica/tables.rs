@@ -2,7 +2,7 @@
 //!
 //! A commit that writes to a table which the process has read is passed on at once. Any other commit
 //! only advances the time. That is passed on at once, too, while the process is in use. An unused process
-//! gets the time ten times a second, for its reports, and at once when a read or a dataflow arrives. So a
+//! gets the time twice a second, for its reports, and at once when a read or a dataflow arrives. So a
 //! commit costs nothing for the replicas that it does not concern.
 
 use compute::{FeedError, ReplicaHandle, TableFeed, TableSnapshot};
@@ -21,8 +21,9 @@ const LOOK_AGAIN: Duration = Duration::from_millis(1);
 /// A process counts as in use for this long after a read or a write, so that frequent reads need not
 /// wait for this task.
 const IN_USE_FOR: Duration = Duration::from_secs(1);
-/// Least interval between two advances of the time of an unused process.
-const UNUSED_ADVANCE_EVERY: Duration = Duration::from_millis(100);
+/// Least interval between two advances of the time of an unused process. A replica counts as hydrated
+/// once it reports the time of its leader's last tick, so this has to be well below a second.
+const UNUSED_ADVANCE_EVERY: Duration = Duration::from_millis(500);
 
 /// The tables of this node, as one process of a replica reads them.
 pub(super) struct ReplicaTables {
