@@ -235,6 +235,7 @@ scripts! {
     quick_resizes_do_not_pile_up_replicas,
     reads_stay_in_their_zone,
     six_nodes_hold_half_as_much_as_three,
+    sixty_four_flooding_clusters_hold_up_no_drain_and_no_lease,
     sixty_four_nodes_survive_the_loss_of_their_leader,
     slow_disks_everywhere_keep_the_leader,
     statements_of_all_nodes_take_turns,

@@ -154,6 +154,12 @@ mod tests {
     }
 
     #[test]
+    fn the_only_voter_serves_one_learner_which_is_the_root_of_the_others() {
+        let parent_of = build(&[], &[2, 3, 4], |_| Duration::ZERO, |_, _| false);
+        assert_eq!(parent_of, BTreeMap::from([(3, 2), (4, 2)]));
+    }
+
+    #[test]
     fn a_distant_voter_is_no_parent_of_near_learners() {
         let round_trip = |node| Duration::from_millis(if node == 2 { 100 } else { 1 });
         let parent_of = build(&[2], &[3, 4], round_trip, |_, _| false);

@@ -3,11 +3,12 @@
 //! A measurement gets a name, and `ratio` compares two of them. `SIM_TRACE=1` shows the figures.
 
 use super::{Script, duration, number};
-use crate::nodes::Result;
+use crate::nodes::{Life, Result, Shared};
 use crate::sql;
 use goldenscript::ArgumentConsumer;
 use host::Clock;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
@@ -93,22 +94,18 @@ impl Script {
                     if ratio <= most { most } else { ratio }
                 ));
             }
-            // flood NODE "STATEMENTS" [first="STATEMENTS"]: a session repeats them until `stop-floods`.
+            // flood NODE "STATEMENTS" [first="STATEMENTS"] [sessions=N]: each session repeats them until
+            // `stop-floods`. In `first`, {i} is the number of the session, from 0.
             "flood" => {
                 let life = self.sim.life(self.id(args.next_pos())?)?;
                 let text = args.next_pos().ok_or("statements are missing")?.to_owned();
-                let first = args.take_key("first").unwrap_or_default().to_owned();
-                let session = self.sim.within(sql::Client::open(life)).await??;
-                let shared = self.sim.shared.clone();
-                self.measurements.floods.push(tokio::spawn(async move {
-                    let mut answer = session.clone().run(shared.clone(), first).await;
-                    while !answer.starts_with("error") {
-                        answer = session.clone().run(shared.clone(), text.clone()).await;
-                    }
-                    shared
-                        .history()
-                        .violate(format!("a flood has ended with {answer}"));
-                }));
+                let first = args.take_key("first").unwrap_or_default();
+                for i in 0..number(args.take_key("sessions").or(Some("1")))? {
+                    let session = self.sim.within(sql::Client::open(life.clone())).await??;
+                    let first = first.replace("{i}", &u32::to_string(&i));
+                    let flood = flood(self.sim.shared.clone(), session, first, text.clone());
+                    self.measurements.floods.push(tokio::spawn(flood));
+                }
             }
             "stop-floods" => self
                 .measurements
@@ -162,7 +159,7 @@ impl Script {
     }
 
     fn traffic(&self) -> Traffic {
-        let of_node = |(id, life): (u64, std::sync::Arc<crate::nodes::Life>)| {
+        let of_node = |(id, life): (u64, Arc<Life>)| {
             let links = life.env.transport().stats();
             let sum = |of: fn(&mesh::LinkStats) -> u64| links.iter().map(of).sum::<u64>() as f64;
             let amounts = [
@@ -192,4 +189,14 @@ impl Script {
             .note(&format!("figure {name}: {figure}"));
         self.measurements.figures.insert(name, figure);
     }
+}
+
+async fn flood(shared: Shared, session: sql::Client, first: String, text: String) {
+    let mut answer = session.clone().run(shared.clone(), first).await;
+    while !answer.starts_with("error") {
+        answer = session.clone().run(shared.clone(), text.clone()).await;
+    }
+    shared
+        .history()
+        .violate(format!("a flood has ended with {answer}"));
 }
