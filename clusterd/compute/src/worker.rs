@@ -147,7 +147,7 @@ pub struct ComputeWorker {
     publisher: Publisher,
     report: report::Report,
     accounting: accounting::Accounting,
-    candidates: checkpoints::Candidates,
+    candidates: checkpoints::CheckpointCandidates,
     last_upkeep: Instant,
     negative_groups: IntCounter,
     pace: Pace,
@@ -224,7 +224,7 @@ impl ComputeWorker {
             upper: TablesUpper::default(),
             report: report::Report::default(),
             accounting: accounting::Accounting::default(),
-            candidates: checkpoints::Candidates::default(),
+            candidates: checkpoints::CheckpointCandidates::default(),
             last_upkeep: Instant::default(),
             negative_groups: counter(
                 "clusterd_negative_groups_total",

@@ -23,7 +23,7 @@ pub struct FrontierTable(Mutex<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// As of the last report that named each export. It outlasts the connection of the replica.
+    /// The frontiers of the last report that named each export. They outlast the replica's connection.
     published: BTreeMap<GlobalId, ExportFrontier>,
     replicas: BTreeMap<ReplicaId, ReplicaUppers>,
 }
@@ -37,7 +37,7 @@ struct ReplicaUppers {
 #[derive(Clone, Copy, Debug)]
 enum Upper {
     At(Option<Timestamp>),
-    /// That of the replica's tables.
+    /// The export has the upper of the replica's tables.
     Idle,
 }
 

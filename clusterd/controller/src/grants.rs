@@ -190,8 +190,8 @@ impl Controller {
         (any_rises || common > self.granted.common()).then(|| Grants::new(common, frontiers))
     }
 
-    /// For each shard, these include the reader that needs its earliest time. Of the readers that have
-    /// the common grant and are not being built, that is the one with the earliest `as_of`.
+    /// Returns dataflows among which is, for each shard, the reader that needs its earliest time. Of the
+    /// readers that have the common grant and are not being built, that one has the earliest `as_of`.
     fn earliest_readers(&self) -> BTreeSet<GlobalId> {
         let starting = self.replicas().flat_map(|replica| replica.starting.keys());
         let special = self.granted.individual().keys().chain(starting);

@@ -182,8 +182,8 @@ impl HoldTable {
         lock(&self.stripes[0]).common
     }
 
-    /// Raises the common frontier. The exports that `except` returns keep their frontiers. It is given
-    /// those that have a hold or a frontier of their own, and must not use this table.
+    /// Raises the common frontier. The exports that `except` returns keep their frontiers. `except`
+    /// gets the exports that have a hold or a frontier of their own, and must not use this table.
     ///
     /// All stripes are locked together, because a hold on one export also limits those that it imports.
     pub(crate) fn advance_common(

@@ -63,7 +63,7 @@ use repr::error::Result;
 use repr::{
     ClusterId, ColumnType, DatabaseId, Feature, GlobalId, Level, Row, SchemaId, SqlError, SqlState,
 };
-use retain::retain_created;
+use retain::set_options_of_created;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
@@ -116,7 +116,7 @@ async fn run_locked(
         DdlPlan::CreateTableFromPrepared { create, name, args } => {
             create_table_from_prepared(attempt, create, name, args, params, point).await
         }
-        DdlPlan::CreateRetaining {
+        DdlPlan::CreateWithOptions {
             create,
             for_us,
             timestamp_interval_us,
@@ -124,7 +124,7 @@ async fn run_locked(
         } => {
             let first = attempt.txn.catalog_changes().ops().len();
             let output = run_ddl(attempt, create, params, point).await?;
-            retain_created(
+            set_options_of_created(
                 attempt,
                 first,
                 *for_us,
@@ -497,7 +497,7 @@ fn catalog_ops(
         // `run_ddl` and `add_changes` have done these.
         DdlPlan::CreateTableFromPrepared { .. }
         | DdlPlan::Alter(_)
-        | DdlPlan::CreateRetaining { .. }
+        | DdlPlan::CreateWithOptions { .. }
         | DdlPlan::Truncate { .. }
         | DdlPlan::Lock { .. }
         | DdlPlan::Type(_)

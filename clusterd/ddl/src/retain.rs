@@ -13,7 +13,7 @@ use session::adapter::read_point::ReadPoint;
 use state::command::CatalogOp;
 
 /// Gives the options to the objects that the transaction's operations from `first` on have created.
-pub(crate) fn retain_created(
+pub(crate) fn set_options_of_created(
     attempt: &mut Attempt<'_>,
     first: usize,
     for_us: Option<u64>,

@@ -18,9 +18,9 @@ pub struct Items {
     dependents: OrdSet<(GlobalId, GlobalId)>,
     /// The items with a dataflow.
     maintained: OrdSet<GlobalId>,
-    /// The same items, by their CLUSTERs.
+    /// The maintained items, by their CLUSTERs.
     maintained_by_cluster: OrdSet<(ClusterId, GlobalId)>,
-    /// The same items, by their CLUSTERs and the shards that they read.
+    /// The maintained items, by their CLUSTERs and the shards that they read.
     shard_readers: OrdSet<((ClusterId, ShardId), GlobalId)>,
     indexes: OrdSet<GlobalId>,
     /// The pairs of `dependents` in which the dependent is an index.

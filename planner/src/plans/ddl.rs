@@ -87,7 +87,7 @@ pub enum DdlPlan {
         us: Option<u64>,
     },
     /// Runs `create`, with RETAIN HISTORY, TIMESTAMP INTERVAL or a TTL on the new object.
-    CreateRetaining {
+    CreateWithOptions {
         create: Arc<DdlPlan>,
         for_us: Option<u64>,
         timestamp_interval_us: Option<u64>,
@@ -443,7 +443,7 @@ impl DdlPlan {
                 rows: RowUse::Truncates(tables),
                 ..once
             },
-            DdlPlan::CreateRetaining { create, .. } => DdlTraits {
+            DdlPlan::CreateWithOptions { create, .. } => DdlTraits {
                 is_replayable: false,
                 ..create.traits()
             },

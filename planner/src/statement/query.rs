@@ -243,7 +243,7 @@ pub(super) fn explain(
                 raw = Some(Box::new(hir));
             }
             let plan = match statement::plan(scx, statement, params)? {
-                Plan::Ddl(DdlPlan::CreateRetaining { create, .. }) => {
+                Plan::Ddl(DdlPlan::CreateWithOptions { create, .. }) => {
                     Plan::Ddl(std::sync::Arc::unwrap_or_clone(create))
                 }
                 plan => plan,

@@ -520,7 +520,7 @@ impl<'a> Authorizer<'a> {
             DdlPlan::Retain { id, .. } | DdlPlan::SetTimestampInterval { id, .. } => {
                 self.check_owner(Subject::Item(*id))
             }
-            DdlPlan::CreateRetaining { create, .. } => self.check_ddl(create),
+            DdlPlan::CreateWithOptions { create, .. } => self.check_ddl(create),
             DdlPlan::Truncate { restart, .. } => {
                 let mut restart = restart.iter();
                 restart.try_for_each(|id| self.check_owner(Subject::Item(*id)))

@@ -237,7 +237,7 @@ impl TraceManager {
             && *number < self.common_number
         {
             *number = self.common_number;
-            // No peek waits for it: see `grant_common`.
+            // No peek waits for the compacted times: see `grant_common`.
             managed.granted = managed.granted.max(self.common);
             managed.since = managed.granted;
             managed.compact();

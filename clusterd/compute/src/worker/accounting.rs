@@ -31,7 +31,7 @@ pub struct Accounting {
     /// The sum of `bytes`.
     total_bytes: u64,
     last: Instant,
-    /// Whether a command has been processed since.
+    /// Whether a command has been processed since the last accounting.
     has_news: bool,
 }
 

@@ -15,9 +15,9 @@ use std::sync::atomic::Ordering::Relaxed;
 const COSTLY_ROWS: u64 = 500_000;
 const COSTLY_BYTES: u64 = 16 << 20;
 
-/// What saves a worker from examining all its dataflows each time that it is asked for the members.
+/// The dataflows that are worth a checkpoint, so that a request for its members need not examine all.
 #[derive(Default)]
-pub struct Candidates {
+pub struct CheckpointCandidates {
     costly: BTreeSet<GlobalId>,
     /// No dataflow has changed since the members were published.
     are_published: bool,

@@ -22,7 +22,7 @@ const IDLE_FRONTIERS_EVERY: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
 pub struct Report {
-    /// What was last reported for each export.
+    /// The last report of each export.
     frontiers: BTreeMap<GlobalId, Reported>,
     /// See [`Report::include`].
     included: BTreeSet<GlobalId>,
@@ -101,7 +101,7 @@ impl ComputeWorker {
         self.report.last_frontiers = now;
         let mut exports = std::mem::take(&mut self.report.included);
         let has_finished = !exports.is_empty();
-        // Each report has these, because the upper of the tables no longer stands for them.
+        // Each report has the active exports, because the upper of the tables does not stand for them.
         let active = self.active.of(&self.dataflows);
         exports.extend(active.flat_map(|running| &running.exports));
         let last_of_idle = self.report.last_of_idle;

@@ -292,7 +292,7 @@ async fn recent_point(
             None
         }
     });
-    if let Some(DdlPlan::CreateRetaining { create, .. }) = ddl {
+    if let Some(DdlPlan::CreateWithOptions { create, .. }) = ddl {
         ddl = Some(create);
     }
     match ddl {

@@ -37,8 +37,8 @@ impl Env {
         order.iter().position(|node| *node == self.node())
     }
 
-    /// The same for flushes. Nodes of older releases flush only while they lead ENV, so the leader
-    /// comes first while there are any.
+    /// Like [`Env::merge_rank`], for flushes. Nodes of older releases flush only while they lead ENV, so
+    /// the leader comes first while there are any.
     pub(crate) fn flush_rank(&self, state: &State, shard: ShardId) -> Option<usize> {
         if state.catalog().level.has(Feature::Homes) {
             self.merge_rank(state, shard)
@@ -49,14 +49,14 @@ impl Env {
         }
     }
 
+    /// Whether a core node could take a copy of a part now.
+    pub(super) fn can_store(&self, node: NodeId) -> bool {
+        !self.is_silent(node) && !self.storage.view().full_nodes().contains_key(&node)
+    }
+
     /// The number of nodes that could take a copy of a part now.
     pub(super) fn storing_nodes(&self, state: &State) -> usize {
-        let can_store =
-            |node: &NodeId| !self.is_silent(*node) && !state.full_nodes().contains_key(node);
-        state
-            .members()
-            .active_core_nodes()
-            .filter(can_store)
-            .count()
+        let nodes = state.members().active_core_nodes();
+        nodes.filter(|node| self.can_store(*node)).count()
     }
 }

@@ -189,7 +189,7 @@ impl<'a> AccessMode<'a> {
             },
             DdlPlan::AlterSchema { .. } => writes(alter_tag(ObjectKind::Schema)),
             DdlPlan::AlterDatabase(_) => writes(alter_tag(ObjectKind::Database)),
-            DdlPlan::CreateRetaining { create, .. } => AccessMode::of_ddl(create),
+            DdlPlan::CreateWithOptions { create, .. } => AccessMode::of_ddl(create),
             DdlPlan::Replan { id, kind } | DdlPlan::Retain { id, kind, .. } => AccessMode {
                 changes: from_ref(id),
                 ..writes(alter_tag(*kind))

@@ -104,7 +104,7 @@ fn create_retaining(
             | DdlPlan::CreateIndex(_)
             | DdlPlan::CreateSource(_)
             | DdlPlan::Ingest(_)),
-        ) => Ok(Plan::Ddl(DdlPlan::CreateRetaining {
+        ) => Ok(Plan::Ddl(DdlPlan::CreateWithOptions {
             create: Arc::new(create),
             for_us,
             timestamp_interval_us,

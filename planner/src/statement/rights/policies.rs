@@ -297,7 +297,7 @@ pub(super) fn check_barriers_in_past(
 }
 
 fn makes_dataflow(plan: &DdlPlan) -> bool {
-    if let DdlPlan::CreateRetaining { create, .. } = plan {
+    if let DdlPlan::CreateWithOptions { create, .. } = plan {
         return makes_dataflow(create);
     }
     matches!(

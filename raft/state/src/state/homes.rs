@@ -92,7 +92,7 @@ impl State {
     }
 
     /// Whether the table has had a load within this time. A merge erases the marks of loads, but a
-    /// load also moves the horizon to its own time.
+    /// load also moves the horizon to its own time. A flush that no write has followed looks the same.
     pub(super) fn had_load_within(&self, shard: &Shard, us: u64) -> bool {
         let is_recent = |ts: u64| self.last_ts.saturating_sub(ts) < us;
         let mut parts = shard.forest().row_runs().iter().flat_map(|run| &*run.0);

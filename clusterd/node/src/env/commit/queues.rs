@@ -14,7 +14,7 @@
 //! committed. So a queue may send a second entry while its first is in flight, once half of its recently
 //! active writers are waiting. On a slow network more entries overlap, see [`crate::env::pacing`].
 
-use super::window::{Departure, QUANTUM_BYTES, Window};
+use super::window::{HeavyProposal, QUANTUM_BYTES, Window};
 use crate::env::pacing::BatchPacer;
 use host::Instant;
 use repr::ClusterId;
@@ -68,7 +68,7 @@ pub(super) struct Flight {
     shares: Vec<Share>,
     sent: Instant,
     /// `None` if the proposal is light.
-    heavy: Option<Departure>,
+    heavy: Option<HeavyProposal>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -90,8 +90,8 @@ impl FlightEnd {
 struct Share {
     queue: QueueId,
     bytes: usize,
-    /// 0 for a chunk.
-    txns: usize,
+    /// `None` for a chunk.
+    txns: Option<usize>,
 }
 
 impl Flight {
@@ -105,8 +105,8 @@ impl Flight {
 
     /// The number of transactions, and their bytes.
     pub fn size(&self) -> (usize, usize) {
-        let sum = |of: fn(&Share) -> usize| self.shares.iter().map(of).sum();
-        (sum(|share| share.txns), sum(|share| share.bytes))
+        let txns = self.shares.iter().filter_map(|share| share.txns).sum();
+        (txns, self.shares.iter().map(|share| share.bytes).sum())
     }
 }
 
@@ -215,8 +215,7 @@ impl<T, C> FairQueues<T, C> {
         is_own: bool,
         arrived: Instant,
     ) {
-        // A share without transactions is a chunk, and another gateway could send an empty batch.
-        let (queue, count) = (self.admit(id, arrived), count.max(1));
+        let queue = self.admit(id, arrived);
         queue.waiting_txns += count;
         queue.waiting_bytes += bytes;
         queue.txns.push_back(Request {
@@ -332,12 +331,12 @@ impl<T, C> FairQueues<T, C> {
         let queue = self.queues.get_mut(&id)?;
         let (proposal, share) = if sends_chunk {
             let chunk = queue.chunks.pop_front()?;
-            queue.totals.note_departure(&chunk, conditions.now);
+            queue.totals.note_sent(&chunk, conditions.now);
             self.waiting -= 1;
             let share = Share {
                 queue: id,
                 bytes: chunk.bytes,
-                txns: 0,
+                txns: None,
             };
             (Proposal::Chunk(chunk.work), share)
         } else {
@@ -354,7 +353,7 @@ impl<T, C> FairQueues<T, C> {
         let flight = Flight {
             shares: vec![share],
             sent: conditions.now,
-            heavy: Some(Departure {
+            heavy: Some(HeavyProposal {
                 cost,
                 ahead: self.heavy_cost,
                 round_trip: conditions.round_trip,
@@ -380,10 +379,10 @@ impl<T, C> FairQueues<T, C> {
             let queue = self.queues.get_mut(&share.queue);
             let queue = queue.expect("a queue stays while it has a proposal in flight");
             queue.heavy_in_flight -= usize::from(flight.heavy.is_some());
-            if share.txns > 0 {
+            if let Some(txns) = share.txns {
                 let batches = &mut queue.batches;
                 batches.writers = batches.txns + queue.waiting_txns;
-                batches.txns -= share.txns;
+                batches.txns -= txns;
                 batches.entries -= 1;
             }
             if let FlightEnd::AppliedHere(time) = end {
@@ -493,7 +492,7 @@ impl<T, C> Queue<T, C> {
                 break;
             }
             let request = self.txns.pop_front().expect("it has a front");
-            self.totals.note_departure(&request, now);
+            self.totals.note_sent(&request, now);
             bytes += request.bytes;
             txns += request.count;
             entry.push(request.work);
@@ -506,13 +505,13 @@ impl<T, C> Queue<T, C> {
         Share {
             queue: id,
             bytes,
-            txns,
+            txns: Some(txns),
         }
     }
 }
 
 impl Totals {
-    fn note_departure<W>(&mut self, request: &Request<W>, now: Instant) {
+    fn note_sent<W>(&mut self, request: &Request<W>, now: Instant) {
         self.requests += u64::from(request.is_own);
         self.waited += now.since(request.arrived) * request.count as u32;
     }

@@ -18,8 +18,8 @@ pub(super) struct Window {
     base: Duration,
 }
 
-/// The state of the log when a heavy proposal left.
-pub(super) struct Departure {
+/// A heavy proposal, and the state of the log when it was sent.
+pub(super) struct HeavyProposal {
     /// The cost of the proposal itself.
     pub cost: usize,
     /// The cost of the heavy proposals that were in flight before it.
@@ -41,15 +41,15 @@ impl Window {
         self.bytes
     }
 
-    pub fn adapt(&mut self, departure: &Departure, took: Duration) {
+    pub fn adapt(&mut self, proposal: &HeavyProposal, took: Duration) {
         let took = took.max(Duration::from_micros(1));
-        self.base = if departure.ahead == 0 {
+        self.base = if proposal.ahead == 0 {
             took
         } else {
             self.base.min(took)
         };
-        let queued_max = (self.base * 3 / 4).min(departure.round_trip.unwrap_or(Duration::MAX));
-        let in_flight = (departure.ahead + departure.cost) as f64;
+        let queued_max = (self.base * 3 / 4).min(proposal.round_trip.unwrap_or(Duration::MAX));
+        let in_flight = (proposal.ahead + proposal.cost) as f64;
         let bytes = (in_flight * (self.base + queued_max).div_duration_f64(took)) as usize;
         // A quick proposal in a window that was not full says nothing against that window.
         let least = if took - self.base < queued_max {

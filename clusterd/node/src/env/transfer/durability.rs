@@ -25,7 +25,7 @@ use crate::env::Env;
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// The time that a copy of any size may take for its syncs before it is late.
 const SYNCS_WITHIN: Duration = Duration::from_millis(500);
-/// The same for the third copy among three nodes, for which no client waits.
+/// The same for the third copy among three nodes. No commit waits for it, so it can be longer.
 const THIRD_COPY_WITHIN: Duration = Duration::from_secs(2);
 /// If the writer's own link is the slow one, each substitute only takes a share of it.
 const SUBSTITUTES_MAX: u32 = 2;
@@ -71,7 +71,7 @@ pub(crate) async fn replicate_replacement(
     replicate(env, shard, parts.clone(), holders).await?;
     let (clock, speeds) = (&*env.host.clock, &env.copy_speeds);
     let nodes = Vec::from_iter(env.storage.view().members().active_core_nodes());
-    let is_prompt = |node: &NodeId| can_store(env, *node) && !speeds.is_slow(*node, clock.now());
+    let is_prompt = |node: &NodeId| env.can_store(*node) && !speeds.is_slow(*node, clock.now());
     if nodes.len() != COPIES || !nodes.iter().all(is_prompt) {
         return Ok(());
     }
@@ -198,7 +198,7 @@ async fn copy_until_durable(
     while let Some(ranked) = candidates(env, holders, &asked_at, &others, copies) {
         let missing = copies.saturating_sub(holders.len()).max(1);
         for node in ranked {
-            let extra = if can_store(env, node) { substitutes } else { 0 };
+            let extra = if env.can_store(node) { substitutes } else { 0 };
             if asked_at.len() >= missing + extra as usize {
                 break;
             }
@@ -257,7 +257,7 @@ fn candidates(
     let can_leave_zone = copies > 1
         && ranked
             .iter()
-            .any(|node| is_outside(node) && can_store(env, *node));
+            .any(|node| is_outside(node) && env.can_store(*node));
     let must_leave_zone =
         zone.is_some_and(|zone| can_leave_zone || has_two_other_zones(&state, zone));
     if holders.len() >= copies && !must_leave_zone {
@@ -269,10 +269,6 @@ fn candidates(
     }
     ranked.sort_by_cached_key(|node| (env.is_silent(*node), state.full_nodes().contains_key(node)));
     Some(ranked)
-}
-
-fn can_store(env: &Env, node: NodeId) -> bool {
-    !env.is_silent(node) && !env.storage.view().full_nodes().contains_key(&node)
 }
 
 fn zone_of_all<'a>(state: &'a State, holders: &BTreeSet<NodeId>) -> Option<&'a str> {

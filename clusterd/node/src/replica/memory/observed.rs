@@ -1,5 +1,5 @@
-//! What the memory monitor has seen of one replica's dataflows. Each observation visits only those that
-//! have changed since the last one.
+//! One replica's dataflows, as the memory monitor has seen them. Each observation visits only the
+//! dataflows that have changed since the last one.
 
 use compute::{DataflowUse, DataflowUses};
 use host::Instant;
@@ -22,7 +22,7 @@ impl ObservedDataflows {
     pub fn observe(&mut self, uses: &DataflowUses, now: Instant) {
         let before = std::mem::replace(&mut self.uses, uses.clone());
         for (old, new) in uses.changes_since(&before) {
-            let (old, new) = (old.filter(is_lasting), new.filter(is_lasting));
+            let (old, new) = (old.filter(is_permanent), new.filter(is_permanent));
             let mut since = now;
             if let Some(old) = old {
                 let began = self.since.remove(&old.id).unwrap_or(now);
@@ -41,7 +41,7 @@ impl ObservedDataflows {
     }
 
     pub fn get(&self, id: GlobalId) -> Option<DataflowUse> {
-        self.uses.get(id).filter(is_lasting)
+        self.uses.get(id).filter(is_permanent)
     }
 
     /// The dataflows that are not complete.
@@ -72,7 +72,7 @@ impl ObservedDataflows {
     }
 }
 
-fn is_lasting(of: &DataflowUse) -> bool {
+fn is_permanent(of: &DataflowUse) -> bool {
     !of.is_temporary
 }
 
