@@ -6,6 +6,7 @@
 mod new;
 mod pins;
 mod read;
+mod remote_windows;
 mod sync_interval;
 mod views;
 
@@ -98,6 +99,8 @@ pub struct PartFiles {
     missing: Mutex<BTreeSet<PartId>>,
     /// Copies on other nodes that have failed a read. Only the reader checks a block.
     remote_damage: Mutex<BTreeSet<(PartId, NodeId)>>,
+    /// See [`PartFiles::take_queried`].
+    queried: Mutex<BTreeSet<PartId>>,
     /// The sums of [`Store::note_skipped`] since they were last taken.
     skipped: Mutex<BTreeMap<PartId, u64>>,
     sync_interval: sync_interval::SyncInterval,
@@ -133,6 +136,7 @@ impl PartFiles {
             damaged: Mutex::default(),
             missing: Mutex::default(),
             remote_damage: Mutex::default(),
+            queried: Mutex::default(),
             skipped: Mutex::default(),
             sync_interval: sync_interval::SyncInterval::default(),
             written_bytes,
@@ -212,6 +216,12 @@ impl PartFiles {
 
     pub fn take_remote_damage(&self) -> BTreeSet<(PartId, NodeId)> {
         std::mem::take(&mut lock(&self.remote_damage))
+    }
+
+    /// The parts of which queries have read blocks from other nodes since the last call. Reads that bypass
+    /// the cache do not count: dataflows and merges read each part once.
+    pub fn take_queried(&self) -> BTreeSet<PartId> {
+        std::mem::take(&mut lock(&self.queried))
     }
 
     /// The deleted entries that scans have skipped since the last call, by some part of their tree.

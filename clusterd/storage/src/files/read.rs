@@ -12,12 +12,10 @@ use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{UnitWeighter, Weighter};
 use repr::{NodeId, SqlState};
 
-use super::{PIECE_BYTES, PartFiles, file_error};
+use super::remote_windows::{RemoteFile, RemoteWindows};
+use super::{PartFiles, file_error};
 use crate::listen::lock;
 
-/// Bytes per request in a scan of a part on another node.
-const WINDOW_BYTES: u32 = 256 << 10;
-const WINDOWS_MAX: usize = 64;
 const TYPICAL_BLOCK_BYTES: u64 = 16 << 10;
 
 /// The files of other nodes.
@@ -83,7 +81,7 @@ pub(super) struct Caches {
     /// Deleted files whose blocks may still be cached.
     removed: Mutex<BTreeSet<PartId>>,
     files: FixedCache<PartId, Arc<dyn DiskFile>>,
-    windows: FixedCache<(NodeId, PartId, u32), Arc<Vec<u8>>>,
+    windows: RemoteWindows,
     hits: IntCounter,
     disk_reads: IntCounter,
     remote_reads: IntCounter,
@@ -105,7 +103,7 @@ impl Caches {
             limit_bytes: AtomicU64::new(bytes),
             removed: Mutex::default(),
             files: cache(open_files, open_files as u64, UnitWeighter),
-            windows: cache(WINDOWS_MAX, WINDOWS_MAX as u64, UnitWeighter),
+            windows: RemoteWindows::default(),
             hits: reads.with_label_values(&["cache"]),
             disk_reads: reads.with_label_values(&["disk"]),
             remote_reads: reads.with_label_values(&["remote"]),
@@ -226,11 +224,17 @@ impl PartFiles {
                 .into_iter()
                 .map(move |node| (remote, node))
         }) {
-            match self
-                .read_remote(&**remote, node, part, extent, caching)
+            let (id, bytes, windows) = (part.id, part.bytes as u32, &self.caches.windows);
+            let file = RemoteFile { node, id, bytes };
+            let request = |extent| remote.read(node, id, extent);
+            match windows
+                .read(file, extent, caching, request)
                 .and_then(decode)
             {
                 Ok(block) => {
+                    if caching == Caching::Keep {
+                        lock(&self.queried).insert(id);
+                    }
                     self.caches.remote_reads.inc();
                     return Ok(block);
                 }
@@ -244,9 +248,7 @@ impl PartFiles {
                     }
                 }
             }
-            self.caches
-                .windows
-                .retain(|(from, id, _), _| (*from, *id) != (node, part.id));
+            windows.forget(file);
         }
         if error.sqlstate == SqlState::CANNOT_CONNECT_NOW {
             return Err(error);
@@ -263,38 +265,5 @@ impl PartFiles {
         Err(error
             .with_detail("No node has an intact copy.")
             .with_hint(hint))
-    }
-
-    fn read_remote(
-        &self,
-        remote: &dyn RemoteParts,
-        node: NodeId,
-        part: &Part,
-        extent: Extent,
-        caching: Caching,
-    ) -> Result<Vec<u8>> {
-        let offset = extent.offset - extent.offset % WINDOW_BYTES;
-        let within = (extent.offset - offset) as usize
-            ..(extent.offset - offset) as usize + extent.len as usize;
-        if caching == Caching::Keep || within.end > WINDOW_BYTES as usize {
-            let pieces = extent
-                .split(PIECE_BYTES)
-                .map(|piece| remote.read(node, part.id, piece));
-            return Ok(pieces.collect::<Result<Vec<_>>>()?.concat());
-        }
-        let key = (node, part.id, offset);
-        let window = match self.caches.windows.get(&key) {
-            Some(window) => window,
-            None => {
-                let len = WINDOW_BYTES.min((part.bytes as u32).saturating_sub(offset));
-                let window = Arc::new(remote.read(node, part.id, Extent { offset, len })?);
-                self.caches.windows.insert(key, Arc::clone(&window));
-                window
-            }
-        };
-        Ok(window
-            .get(within)
-            .ok_or_else(|| parts::damaged(part.id))?
-            .to_vec())
     }
 }
