@@ -21,6 +21,7 @@ pub mod locks;
 pub mod new_keys;
 pub mod outage;
 pub mod pacing;
+mod queried_tables;
 pub mod reports;
 mod serve;
 pub mod small_loads;
@@ -285,6 +286,7 @@ pub struct Env {
     lag_warning: health::LagWarning,
     copy_speeds: transfer::CopySpeeds,
     flush_waits: backpressure::FlushWaits,
+    queried_tables: queried_tables::QueriedTables,
     pub(crate) neighbours: reports::NeighbourTable,
     pub(crate) claims: claims::Claims,
 }
@@ -317,6 +319,7 @@ impl Env {
             lag_warning: health::LagWarning::default(),
             copy_speeds: transfer::CopySpeeds::default(),
             flush_waits: backpressure::FlushWaits::default(),
+            queried_tables: queried_tables::QueriedTables::default(),
             neighbours: reports::NeighbourTable::default(),
             claims: claims::Claims::default(),
         });

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use futures::SinkExt;
 use harness::mesh::Mesh;
 use harness::{Launch, Sql};
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 use super::webhooks::{added, post};
@@ -83,6 +84,25 @@ fn a_copy_bypasses_the_log_unless_its_keys_have_other_writers() {
         assert!(logged_during(&mesh, beside_writer).await > BATCH_BYTES);
         let count = "select count(*), count(distinct k) from keyed";
         assert_eq!(column(&sql[3], count).await, "22201|22201");
+    });
+}
+
+#[test]
+fn a_node_copies_a_recent_load_once_its_queries_read_it() {
+    run(async {
+        let (mesh, _dir) = four_nodes().await;
+        let sql = sessions(&mesh).await;
+        large_table(&sql[0], "loaded", "").await;
+        let began = Instant::now();
+        let fewest = "select min(cardinality(node_ids)) from mz_internal.mz_parts";
+        soon(&sql[0], fewest, "3").await;
+        for node in &sql {
+            let count = column(node, "select count(*) from loaded where v like 'x%'").await;
+            assert_eq!(count, "17000");
+        }
+        soon(&sql[0], fewest, "4").await;
+        // After a minute without loads, all nodes would copy the table anyway.
+        assert!(began.elapsed() < Duration::from_secs(50));
     });
 }
 

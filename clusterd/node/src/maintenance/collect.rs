@@ -105,7 +105,7 @@ async fn abandon(env: &Env, gateway: Gateway, known: &mut (u64, BTreeSet<u64>)) 
 
 /// The spare copies, and the files that only other nodes may still need.
 fn garbage(env: &Env, state: &State, present: &BTreeSet<PartId>) -> (Vec<PartId>, Vec<PartId>) {
-    let placement = std::cell::LazyCell::new(|| state.part_placement());
+    let placement = std::cell::LazyCell::new(|| env.own_part_placement(state));
     let is_garbage = |id: &&PartId| match state.parts().get(*id) {
         Some(listed) => {
             !listed.holders.contains(&env.node()) && placement.is_spare_copy(listed, env.node())

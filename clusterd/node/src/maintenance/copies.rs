@@ -75,7 +75,7 @@ async fn request_repairs(env: &Env) {
 /// The parts that this node should fetch, those with the fewest copies first.
 fn lacking(env: &Env) -> Vec<Arc<Part>> {
     let (state, damaged) = (env.storage().view(), env.files().damaged());
-    let placement = state.part_placement();
+    let placement = env.own_part_placement(&state);
     let has_room = policy::has_room_for_copies(env);
     let lacking = state.parts().values().filter(|listed| {
         if listed.holders.contains(&env.node()) {

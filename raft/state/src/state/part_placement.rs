@@ -127,6 +127,17 @@ impl State {
 }
 
 impl PartPlacement<'_> {
+    /// The placement as a node sees it whose queries read these tables. It does not wait with its copies
+    /// until their loads have ended. Other nodes accept the copies once the log has them.
+    pub fn for_reader_of(mut self, tables: impl Iterator<Item = ShardId>) -> Self {
+        for table in tables {
+            if let Some(home) = self.homes.get_mut(&table) {
+                home.is_being_loaded = false;
+            }
+        }
+        self
+    }
+
     /// The nodes that should have a copy. A full node gets one only if there are too few others.
     pub fn nodes_for(&self, listed: &ListedPart) -> Vec<NodeId> {
         let preferred = self.state.copy_policy().overrides.get(&listed.part.id);
