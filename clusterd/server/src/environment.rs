@@ -246,12 +246,21 @@ impl NodeAnnouncer<'_> {
                 serving.waits(&known_nodes(env, &silent));
                 let others = silent.into_values().collect::<Vec<_>>().join("; ");
                 let reason = error.detail.as_deref().unwrap_or_default();
-                tracing::warn!(
-                    waited_s = waited.as_secs(),
-                    reason,
-                    others,
-                    "waiting for a majority of the environment's voters. If the nodes' addresses have changed, set --join to the current address of one of them"
-                );
+                let waited_s = waited.as_secs();
+                if others.is_empty() {
+                    tracing::warn!(
+                        waited_s,
+                        reason,
+                        "waiting for an election, or for this node to catch up on the environment's log"
+                    );
+                } else {
+                    tracing::warn!(
+                        waited_s,
+                        reason,
+                        others,
+                        "waiting for a majority of the environment's voters. If the nodes' addresses have changed, set --join to the current address of one of them"
+                    );
+                }
             }
             host.clock.sleep(LOOK_AGAIN).await;
         }
