@@ -19,8 +19,8 @@ use state::NodeStatus;
 use storage::{IncomingCopy, RemoteParts};
 
 use super::Env;
-pub use durability::replicate;
-pub(crate) use durability::{replicate_fully, replicate_replacement};
+pub(crate) use durability::replicate_fully;
+pub use durability::{replicate, replicate_with_third_copy};
 pub(super) use speeds::CopySpeeds;
 
 /// For a node that still answers health checks.

@@ -18,7 +18,7 @@ use super::merge::lacks_trees;
 use super::stand_in::{DueJob, StandIn};
 use super::{Pacer, policy, propose};
 use crate::env::Env;
-use crate::env::transfer::{blocking, replicate_replacement};
+use crate::env::transfer::{blocking, replicate_with_third_copy};
 
 /// The tails of all tables may be this many times as large as that of one.
 const TAILS: usize = 2;
@@ -105,7 +105,7 @@ impl Flusher<'_> {
         let period = env.with_round_trips(FLUSH_WITHIN) + writing;
         let own = self
             .stand_in
-            .own_turns(jobs, period, env.host().clock.now());
+            .own_turns(state.catalog(), jobs, period, env.host().clock.now());
         self.failed.retain(|id, _| own.contains(id));
         let urgency = |shard: &&Arc<Shard>| {
             (
@@ -144,7 +144,7 @@ async fn flush(env: &Env, state: Arc<State>, shard: Arc<Shard>, sealed_at: u64) 
     drop(state);
     let forest = blocking(env, move || shard.table().write_sealed(&keys, since)).await?;
     let (parts, mut holders) = (forest.parts().cloned().collect(), Holders::new());
-    replicate_replacement(env, id, parts, &mut holders).await?;
+    replicate_with_third_copy(env, id, parts, &mut holders).await?;
     propose(
         env,
         PartOp::Flush {

@@ -17,7 +17,7 @@ use super::{FAILURE_PAUSE_MAX, Pacer, propose};
 use crate::env::Env;
 use crate::env::claims::Claim;
 use crate::env::small_loads::has_too_many_runs;
-use crate::env::transfer::{blocking, replicate_replacement};
+use crate::env::transfer::{blocking, replicate_with_third_copy};
 
 /// A merge of up to this number of full parts is small.
 const SMALL_PARTS: u64 = 8;
@@ -103,7 +103,9 @@ impl<'a> Merger<'a> {
                 rank,
             })
         });
-        let mut own = self.stand_in.own_turns(jobs, RUNS_MERGED_WITHIN, now);
+        let mut own = self
+            .stand_in
+            .own_turns(state.catalog(), jobs, RUNS_MERGED_WITHIN, now);
         // Otherwise the runs would stay at the limit, and each further load would wait for a merge.
         own.extend((self.stand_in.tables()).filter(|id| !self.failed.contains_key(id)));
         let shards = Vec::from_iter(own.iter().filter_map(|id| state.shard(*id)));
@@ -177,7 +179,7 @@ pub(super) async fn merge_runs(
             .filter(|part| !old.contains(&part.id))
             .cloned()
             .collect();
-        replicate_replacement(env, shard, new, &mut holders).await?;
+        replicate_with_third_copy(env, shard, new, &mut holders).await?;
         claim.extend(&outputs);
         env.group().note_use();
         let inputs = before.iter().map(Run::fingerprint).collect();
@@ -262,7 +264,7 @@ async fn set_trees(
             keys[0] != *shard.forest().row_key() || !shard.forest().trees.contains(tree)
         });
         let parts = built.parts().cloned().collect();
-        replicate_replacement(env, id, parts, &mut holders).await?;
+        replicate_with_third_copy(env, id, parts, &mut holders).await?;
         let inputs = shard
             .forest()
             .row_runs()

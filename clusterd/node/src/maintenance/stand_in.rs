@@ -7,8 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use catalog::Catalog;
 use host::Instant;
 use repr::ShardId;
+
+use crate::named;
 
 /// For this long, a node that has stood in does the table's next jobs without waiting.
 const STANDS_IN_FOR: Duration = Duration::from_secs(60);
@@ -38,6 +41,7 @@ impl StandIn {
     /// Takes all jobs that are due, and returns the tables whose jobs this node should do.
     pub fn own_turns(
         &mut self,
+        catalog: &Catalog,
         jobs: impl Iterator<Item = DueJob>,
         period: Duration,
         now: Instant,
@@ -52,7 +56,11 @@ impl StandIn {
                 && now.since(from) >= period * rank as u32
                 && !self.until.contains_key(&shard)
             {
-                tracing::warn!(%shard, "another node does not flush or merge a table; this node stands in");
+                let table = named::qualified_table(catalog, shard);
+                tracing::warn!(
+                    table,
+                    "a flush or merge takes long on another node; this node stands in"
+                );
                 self.until.insert(shard, now + STANDS_IN_FOR);
             }
             if rank == 0 || self.until.contains_key(&shard) {

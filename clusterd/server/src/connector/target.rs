@@ -24,6 +24,7 @@ use executor::transaction::stage::into_chunks;
 use fault_injection::Bug;
 use host::BoxFuture;
 use node::env::chunks::ChunkSender;
+use node::env::transfer::replicate_with_third_copy;
 use node::outcome::unknown_outcome;
 use repr::error::ErrorKind;
 use repr::{ClusterId, Diff, GlobalId, PgTimestamp, Row, ShardId, SqlError, SqlState, Timestamp};
@@ -727,6 +728,15 @@ impl Target for Tables {
                     .await
                     .map_err(failure)?
             };
+            // The first copy of a table is rare and large, so it does not wait for a third node.
+            for check in loads.iter_mut().filter(|_| copied.is_empty()) {
+                if let Check::Loaded(load) = check {
+                    let parts = load.forest.parts().cloned().collect();
+                    replicate_with_third_copy(env, load.shard, parts, &mut load.holders)
+                        .await
+                        .map_err(failure)?;
+                }
+            }
             let writes = chunks.pop_back().unwrap_or_default();
             self.send_chunks(chunks).await?;
             let mut known = self.known.lock().await;

@@ -25,7 +25,7 @@ use crate::env::Env;
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// The time that a copy of any size may take for its syncs before it is late.
 const SYNCS_WITHIN: Duration = Duration::from_millis(500);
-/// The same for the third copy among three nodes. No commit waits for it, so it can be longer.
+/// The same for the third copy among three nodes. No client's commit waits for it, so it can be longer.
 const THIRD_COPY_WITHIN: Duration = Duration::from_secs(2);
 /// If the writer's own link is the slow one, each substitute only takes a share of it.
 const SUBSTITUTES_MAX: u32 = 2;
@@ -60,9 +60,9 @@ pub fn replicate<'a>(
     })
 }
 
-/// The same for the parts of a flush or a merge. They replace rows that each of three nodes has, and the
-/// survivor of a lost majority must still have them. So the third node gets a moment for its copy, too.
-pub(crate) async fn replicate_replacement(
+/// Like [`replicate`], but among three nodes the third one gets a moment for its copy, too. Flushes,
+/// merges and sources write parts all the time, so the survivor of a lost majority would often lack one.
+pub async fn replicate_with_third_copy(
     env: &Env,
     shard: ShardId,
     parts: Vec<Arc<Part>>,
