@@ -53,12 +53,13 @@ pub(super) async fn run(env: Arc<Env>, gateway: Gateway, first: PartId, mut pace
 }
 
 /// Also notes the files that are missing, so that they are reported and replaced, and frees the
-/// cached blocks of deleted ones.
+/// cached blocks of deleted ones and the read-ahead of ended scans.
 async fn list_files(env: &Env) -> Result<BTreeSet<PartId>> {
     // The state comes first: a file is there before a state lists it.
     let (state, files, node) = (env.storage().view(), Arc::clone(env.files()), env.node());
     blocking(env, move || {
         files.evict_removed();
+        files.evict_unused_windows();
         let present = files.list()?;
         let held = state
             .parts()

@@ -152,6 +152,12 @@ impl PartFiles {
         }
     }
 
+    /// Frees the bytes that were read ahead from other nodes, unless a scan has used them since the last
+    /// call.
+    pub fn evict_unused_windows(&self) {
+        self.caches.windows.evict_unused();
+    }
+
     /// Evicts blocks until the cache fits.
     pub fn set_cache_limit(&self, bytes: u64) {
         self.caches.limit_bytes.store(bytes, Relaxed);

@@ -34,6 +34,8 @@ struct Window {
     file: RemoteFile,
     range: Range<u32>,
     bytes: Vec<u8>,
+    /// Whether the window has been used since the last [`RemoteWindows::evict_unused`].
+    is_used: bool,
 }
 
 /// The most recently used window is the last one.
@@ -63,7 +65,12 @@ impl RemoteWindows {
         if bytes.len() != len as usize {
             return Err(parts::damaged(file.id));
         }
-        let window = Window { file, range, bytes };
+        let window = Window {
+            file,
+            range,
+            bytes,
+            is_used: true,
+        };
         let found = window.copy(&block);
         let mut windows = lock(&self.0);
         windows.push_back(window);
@@ -72,6 +79,11 @@ impl RemoteWindows {
             bytes -= windows.pop_front().map_or(0, |window| window.bytes.len());
         }
         Ok(found)
+    }
+
+    /// Frees the windows that have not been used since the last call.
+    pub fn evict_unused(&self) {
+        lock(&self.0).retain_mut(|window| std::mem::take(&mut window.is_used));
     }
 
     /// Called when a read of the file has failed.
@@ -86,7 +98,8 @@ impl RemoteWindows {
                 && block.end <= window.range.end
                 && window.file == file
         })?;
-        let window = windows.remove(at)?;
+        let mut window = windows.remove(at)?;
+        window.is_used = true;
         let bytes = window.copy(block);
         windows.push_back(window);
         Some(bytes)
