@@ -189,6 +189,14 @@ fn the_timestamp_interval_of_a_source_is_kept_and_shown() {
             ("alter source s set (timestamp interval '-1s')", "22023"),
             ("alter source s set (timestamp interval 5)", "42601"),
             (
+                "alter source s set (timestamp interval '1s', auto add tables)",
+                "0A000",
+            ),
+            (
+                "alter source s set (auto add tables, timestamp interval '1s')",
+                "0A000",
+            ),
+            (
                 "create table t (a int) with (timestamp interval '1s')",
                 "42809",
             ),

@@ -9,5 +9,5 @@ pub mod function;
 mod like;
 pub(super) mod retain;
 pub mod sequence;
-mod timestamp_interval;
+pub(super) mod timestamp_interval;
 pub(super) mod types;

@@ -8,6 +8,7 @@ use crate::error::unsupported_feature;
 use crate::parse::connector::messages::message_clauses;
 use crate::parse::connector::webhook::webhook_clauses;
 use crate::parse::ddl::create::{self, in_cluster};
+use crate::parse::ddl::timestamp_interval::interval_among_options;
 use crate::parse::option::parenthesized_options;
 use crate::parse::{Parse, StatementParser, unsupported_after};
 use repr::{SqlError, SqlState};
@@ -198,7 +199,12 @@ pub(crate) fn alter_source(
         parser.expect_token(&Token::LParen)?;
         let mut options = SourceOptions::default();
         auto_add(parser, &mut options)?;
-        more_options(parser, |parser| auto_add(parser, &mut options))?;
+        more_options(parser, |parser| {
+            if parser.peek_words(&["TIMESTAMP"]) {
+                return Err(interval_among_options());
+            }
+            auto_add(parser, &mut options)
+        })?;
         SourceChange::Set(options)
     } else if parser.peek_words(&["REFERENCES"]) {
         return unsupported_after(parser, "ALTER SOURCE ... REFRESH");

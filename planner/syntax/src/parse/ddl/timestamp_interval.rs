@@ -1,7 +1,9 @@
 //! The option TIMESTAMP INTERVAL of sources.
 
 use crate::ast::{SetTimestampInterval, Statement};
+use crate::error::unsupported_feature;
 use crate::parse::{Parse, StatementParser};
+use repr::SqlError;
 use sqlparser::ast::ObjectName;
 use sqlparser::tokenizer::Token;
 
@@ -27,6 +29,9 @@ pub(super) fn alter_timestamp_interval(
     } else {
         Some(timestamp_interval(parser)?)
     };
+    if parser.accept_token(&Token::Comma) {
+        return Err(interval_among_options());
+    }
     parser.expect_token(&Token::RParen)?;
     let set = SetTimestampInterval {
         source,
@@ -34,6 +39,11 @@ pub(super) fn alter_timestamp_interval(
         interval,
     };
     Ok(Statement::SetTimestampInterval(Box::new(set)))
+}
+
+pub(crate) fn interval_among_options() -> SqlError {
+    unsupported_feature("TIMESTAMP INTERVAL among other options of ALTER SOURCE")
+        .with_hint("Set it in a statement of its own.")
 }
 
 /// `TIMESTAMP INTERVAL [=] 'interval'`
