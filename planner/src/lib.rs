@@ -25,13 +25,14 @@ pub mod names;
 pub mod params;
 pub mod plans;
 pub mod query;
+pub mod routine;
 pub mod scope;
 pub mod session;
 pub mod signature;
 pub mod statement;
 pub mod types;
 
-pub use params::{ParamTypes, Variable};
+pub use params::ParamTypes;
 pub use plans::Plan;
 pub use session::{SessionView, Settings};
 pub use statement::{bytes_of, plan_statement};

@@ -72,6 +72,11 @@ pub fn lower(hir: Hir) -> Result<Mir, SqlError> {
     Ok(lower.relation(hir, &Outer::unit())?.mir)
 }
 
+/// As [`lower`], but calls that ask the session stay, for [`crate::statement::stages`].
+pub(crate) fn lower_with_calls(hir: Hir) -> Result<Mir, SqlError> {
+    Ok(Lower::default().relation(hir, &Outer::unit())?.mir)
+}
+
 /// Lowers scalars over the columns of one row; they must not contain subqueries.
 pub fn lower_scalar(scalar: HirScalar, types: &[ColumnType]) -> Result<ScalarExpr, SqlError> {
     let mut lower = Lower::default();

@@ -1,5 +1,6 @@
 //! The parameters of a statement, and their types.
 
+use crate::routine::RoutineScope;
 use repr::{SqlError, SqlState, SqlType};
 use std::sync::Arc;
 
@@ -9,15 +10,8 @@ pub struct ParamTypes {
     pub(crate) types: Vec<Option<SqlType>>,
     /// Parameters are not allowed here: in view definitions and the like.
     pub(crate) forbidden: bool,
-    /// The first parameters are these variables.
-    pub(crate) variables: Arc<[Variable]>,
-}
-
-/// A variable of a PL/pgSQL block, or a field of one that is a record.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Variable {
-    pub name: String,
-    pub field: Option<String>,
+    /// The names that the text has from the routine in which it stands.
+    pub(crate) scope: Option<Arc<RoutineScope>>,
 }
 
 impl ParamTypes {
@@ -37,14 +31,10 @@ impl ParamTypes {
         }
     }
 
-    /// The first parameters are these variables, the innermost last.
+    /// For a text in a routine.
     #[must_use]
-    pub fn with_variables(self, variables: Arc<[Variable]>) -> ParamTypes {
-        ParamTypes { variables, ..self }
-    }
-
-    pub(crate) fn variables(&self) -> &[Variable] {
-        &self.variables
+    pub fn in_scope(self, scope: Option<Arc<RoutineScope>>) -> ParamTypes {
+        ParamTypes { scope, ..self }
     }
 
     /// The type of a parameter (0-based), if it is known by now.

@@ -100,7 +100,10 @@ impl Plan {
     pub fn desc(&self) -> Option<RelationDesc> {
         match self {
             Plan::Query(query) => match query {
-                QueryPlan::Select(select) => Some(select.desc.clone()),
+                QueryPlan::Select(select) => match &select.effects[..] {
+                    [Effect::Call { outputs, .. }] => outputs.clone(),
+                    _ => Some(select.desc.clone()),
+                },
                 QueryPlan::Subscribe(subscribe) => Some(subscribe.output_desc()),
                 QueryPlan::Explain(explain) => {
                     let ty = match explain.format {

@@ -345,6 +345,15 @@ impl<'a> QueryContext<'a> {
         self
     }
 
+    /// Goes on with another text of the same routine.
+    pub(crate) fn set_clauses(&mut self, clauses: Clauses) {
+        self.clauses = clauses;
+    }
+
+    pub(crate) fn set_params(&self, params: ParamTypes) {
+        self.params.replace(params);
+    }
+
     pub(crate) fn clauses(&self) -> &Clauses {
         &self.clauses
     }
@@ -418,6 +427,14 @@ pub fn root(qcx: &QueryContext<'_>, query: &Query) -> Result<PlannedQuery, SqlEr
     qcx.root_keeps_order.set(order::input::is_cut(query));
     let planned = plan_query(qcx, query, Env::root(), false)?;
     concrete_outputs(qcx, planned)
+}
+
+/// The same, but constants in the select list may still be without a type.
+pub(crate) fn root_untyped(
+    qcx: &QueryContext<'_>,
+    query: &Query,
+) -> Result<PlannedQuery, SqlError> {
+    plan_query(qcx, query, Env::root(), false)
 }
 
 /// The same, with an order also if it only comes from what the query reads.

@@ -52,6 +52,12 @@ pub trait Settings {
     /// The value as SHOW prints it; `None` if there is no such setting.
     fn get(&self, name: &str) -> Option<String>;
 
+    /// # Errors
+    /// If the session could not set this value.
+    fn check(&self, _name: &str, _value: &str) -> Result<(), SqlError> {
+        Ok(())
+    }
+
     /// The setting that a name without one resembles.
     fn similar(&self, _name: &str) -> Option<String> {
         None

@@ -50,7 +50,8 @@ impl<'a> SessionView<'a> {
     pub fn function(&self, written: &FunctionName) -> Result<&'a Arc<UserFunction>, SqlError> {
         let name = Name::new(&written.name)?;
         let mut found = self.functions_named(&name)?;
-        let mut missing = format!("could not find a function named \"{name}\"");
+        let kind = written.keyword.name().replace("routine", "function");
+        let mut missing = format!("could not find a {kind} named \"{name}\"");
         if let Some(parameters) = &written.parameters {
             let inputs = parameters.iter().filter(|p| p.mode.is_input());
             let types: Vec<TypeRef> = inputs
@@ -58,13 +59,19 @@ impl<'a> SessionView<'a> {
                 .collect::<Result<_, _>>()?;
             found.retain(|f| f.input_types().eq(&types));
             let types = type_list(self.catalog, types.iter());
-            missing = format!("function {name}({types}) does not exist");
+            missing = format!("{kind} {name}({types}) does not exist");
+        } else {
+            found.retain(|f| written.keyword.names(&f.kind));
         }
         match found[..] {
-            [function] => Ok(function),
+            [function] if written.keyword.names(&function.kind) => Ok(function),
+            [function] => {
+                let message = format!("{} is not a {kind}", described(self.catalog, function));
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
+            }
             [] => Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, missing)),
             _ => {
-                let message = format!("function name \"{name}\" is not unique");
+                let message = format!("{kind} name \"{name}\" is not unique");
                 Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message)
                     .with_hint("Specify the argument list to select the function unambiguously."))
             }
@@ -74,9 +81,7 @@ impl<'a> SessionView<'a> {
     /// A type of a signature. As in PostgreSQL, modifiers are ignored.
     pub(crate) fn type_ref(&self, written: &FunctionType) -> Result<TypeRef, SqlError> {
         let data_type = match written {
-            FunctionType::Named(DataType::Trigger) => {
-                return Err(invalid("SQL functions cannot use type trigger"));
-            }
+            FunctionType::Named(DataType::Trigger) => return Ok(TypeRef::Trigger),
             FunctionType::Named(data_type) => data_type,
             FunctionType::OfColumn(relation, column) => {
                 let (relation, column) = (self.resolve(&Name::new(relation)?)?, fold(column));
@@ -102,6 +107,8 @@ impl<'a> SessionView<'a> {
             {
                 match name.name.as_str() {
                     "record" => return Ok(TypeRef::Record),
+                    "trigger" => return Ok(TypeRef::Trigger),
+                    "refcursor" => return Ok(TypeRef::Cursor),
                     "void" => return Ok(TypeRef::Builtin(SqlType::Void)),
                     "anyelement" => return Ok(TypeRef::Builtin(SqlType::AnyElement)),
                     "anyarray" => return Ok(TypeRef::Builtin(SqlType::AnyArray)),
@@ -160,7 +167,8 @@ pub fn current_type(catalog: &Catalog, ty: &TypeRef) -> DeclaredType {
         TypeRef::Row(id) => {
             SqlType::Record(row_fields(catalog, *id).map(|(_, ty)| ty).collect()).into()
         }
-        TypeRef::Record => SqlType::Record(vec![]).into(),
+        TypeRef::Record | TypeRef::Trigger => SqlType::Record(vec![]).into(),
+        TypeRef::Cursor => SqlType::Text.into(),
     }
 }
 
@@ -185,6 +193,9 @@ pub(crate) fn described(catalog: &Catalog, function: &UserFunction) -> String {
 
 fn type_list<'t>(catalog: &Catalog, types: impl Iterator<Item = &'t TypeRef>) -> String {
     let name = |ty: &TypeRef| {
+        if *ty == TypeRef::Cursor {
+            return "refcursor".to_owned();
+        }
         let current = current_type(catalog, ty);
         let domain = current
             .domain

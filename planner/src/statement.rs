@@ -16,6 +16,7 @@ mod query;
 pub mod rights;
 pub mod row_steps;
 mod show;
+pub mod stages;
 pub mod volatile_calls;
 
 pub use access::login::LoginChange;
@@ -40,7 +41,9 @@ pub use definition::stored::{
 };
 pub use dml::locked::{LockWait, LockedKey, LockedRows, LockedTable};
 pub use dml::random_defaults::{RandomDefault, with_random_defaults};
-pub use dml::session_relations::{CHECKED_ROWS, PAIRS, WRITTEN_ROWS, is_session_relation};
+pub use dml::session_relations::{
+    CHECKED_ROWS, NEW_ROWS, OLD_ROWS, PAIRS, WRITTEN_ROWS, is_session_relation,
+};
 pub use row_steps::{RowRange, RowStep, RowSteps};
 pub use show::create_sql;
 pub use volatile_calls::{CalledColumn, CalledValue, SequenceCalls};
@@ -266,6 +269,7 @@ fn plan_whole(
         }
         Statement::Refresh(name) => drop::refresh(scx.session, name),
         Statement::Truncate(truncate) => drop::truncate(scx.session, truncate),
+        Statement::Trigger(trigger) => ddl::trigger::trigger_statement(scx.session, trigger),
         Statement::Policy(policy) => ddl::policy::policy_statement(scx.session, policy),
         Statement::Comment(comment) => comment::comment(scx.session, comment),
         Statement::Lock(lock) => ddl::lock::lock(scx, lock),
@@ -328,6 +332,7 @@ fn plan_whole(
             tag: "DO".to_owned(),
             notices: vec![],
         }),
+        Statement::Call(call) => query::call(scx, call, params),
         Statement::Listen { channel } => {
             check_locks_are_known(scx.session.catalog.level, "LISTEN")?;
             Ok(Plan::Control(ControlPlan::Listen {

@@ -9,6 +9,7 @@ mod pipelines;
 mod queue_reads;
 mod read_checks;
 mod read_committed;
+mod routines;
 pub mod savepoints;
 mod serializable;
 mod table_locks;

@@ -77,9 +77,11 @@ fn the_examples_of_the_streaming_statements_run() {
         "docs/reference/explain.md",
         "docs/reference/history.md",
         "docs/reference/materialized-views.md",
+        "docs/reference/routines.md",
         "docs/reference/row-security.md",
         "docs/reference/sources.md",
         "docs/reference/subscribe.md",
+        "docs/reference/triggers.md",
     ] {
         follow(&[page]);
     }

@@ -10,6 +10,7 @@ mod joins;
 mod merges;
 mod queries;
 mod recursion;
+mod routines;
 mod sql;
 mod statement_values;
 mod upserts;

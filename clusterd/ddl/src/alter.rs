@@ -408,6 +408,11 @@ fn alter_ops(
             .iter()
             .map(|security| crate::set_security(plan.id, security)),
     );
+    ops.extend(
+        plan.triggers
+            .iter()
+            .map(|triggers| crate::set_triggers(plan.id, triggers)),
+    );
     if let Some(rules) = new_rules(&before, plan) {
         ops.push(CatalogOp::SetRules {
             table: plan.id,

@@ -10,6 +10,7 @@ use planner::statement::TypeStep;
 use planner::statement::ddl::function::callers::{check_bindings, may_call};
 use planner::statement::ddl::function::{Affected, FunctionPlan, follow_renames};
 use planner::statement::ddl::policy::dependencies::follow_changes;
+use planner::statement::ddl::trigger;
 use repr::GlobalId;
 use repr::error::Result;
 use session::Attempt;
@@ -129,8 +130,8 @@ impl StatementStart {
     }
 }
 
-/// After a statement: writes new names into functions and policies, and checks that callers and
-/// policies mean what they did before.
+/// After a statement: writes new names into functions, policies and triggers, and checks that they and
+/// all callers mean what they did before.
 pub(super) fn keep_callers(
     attempt: &mut Attempt<'_>,
     plan: &DdlPlan,
@@ -162,10 +163,14 @@ pub(super) fn keep_callers(
         let policies = policies
             .iter()
             .map(|(relation, security)| crate::set_security(*relation, security));
+        let triggers = trigger::dependencies::follow_changes(before, &after, &affected, redefined)?;
+        let triggers =
+            (triggers.iter()).map(|(relation, triggers)| crate::set_triggers(*relation, triggers));
         Ok(renamed
             .into_iter()
             .map(CatalogOp::PutFunction)
             .chain(policies)
+            .chain(triggers)
             .collect())
     };
     let renamed = host::block_in_place(|| plan::budget::within(cancel, follow))?.0?;
@@ -251,6 +256,9 @@ pub(super) fn with_definitions(before: &Catalog, ops: &[CatalogOp]) -> Catalog {
             }
             CatalogOp::SetSecurity { relation, security } => {
                 after.set_security(*relation, security)
+            }
+            CatalogOp::SetTriggers { relation, triggers } => {
+                after.set_triggers(*relation, triggers)
             }
             CatalogOp::UpdateSchema(schema) => {
                 after.schemas.insert(schema.id, Arc::new(schema.clone()));

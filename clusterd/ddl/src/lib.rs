@@ -34,6 +34,7 @@ pub use ingest::automatic::{MigrationOutcome, follow_upstream};
 use catalog::replan::BY_STATEMENT;
 use catalog::security::RelationSecurity;
 use catalog::temporary::OnCommit;
+use catalog::triggers::{Event, Trigger};
 use catalog::{
     Catalog, DEFAULT_ROLE, Database, Item, ItemKind, Plan as StoredPlan, Schema, SequencePosition,
     Subject,
@@ -46,6 +47,7 @@ use executor::transaction::claims::WriteKind;
 use executor::transaction::commit::send_transaction;
 use executor::transaction::scratch;
 use executor::transaction::snapshot::known_point;
+use executor::trigger::Firing;
 use session::Attempt;
 use session::numbers::sequence_position;
 use session::transaction::reads::Read;
@@ -189,6 +191,14 @@ async fn add_changes(
             restart,
         } => {
             attempt.messages.planner_notices(notices);
+            for id in tables {
+                if let Some(table) = catalog.item(*id)
+                    && let Some(firing) =
+                        Firing::plan(attempt, table, &[Event::Truncate], &[], point)?
+                {
+                    Box::pin(firing.begin(attempt)).await?;
+                }
+            }
             let output = truncate(attempt, tables, point, &catalog)?;
             for id in restart {
                 if let Some(sequence) = catalog.item(*id).and_then(|item| item.sequence()) {
@@ -757,6 +767,11 @@ fn drop_ops(catalog: &Catalog, drop: &DropPlan, attempt: &Attempt<'_>) -> Result
             .iter()
             .map(|(relation, left)| set_security(*relation, left)),
     );
+    ops.extend(
+        drop.triggers
+            .iter()
+            .map(|(relation, left)| set_triggers(*relation, left)),
+    );
     // A key goes after the foreign keys that refer to it.
     ops.extend(drop.losses.iter().map(|loss| CatalogOp::SetRules {
         table: loss.table,
@@ -797,6 +812,13 @@ fn check_level(catalog: &Catalog, feature: Feature, statement: &str) -> Result<(
         return Ok(());
     }
     Err(SqlError::needs_upgrade(statement))
+}
+
+fn set_triggers(relation: GlobalId, triggers: &[Arc<Trigger>]) -> CatalogOp {
+    CatalogOp::SetTriggers {
+        relation,
+        triggers: triggers.to_vec(),
+    }
 }
 
 fn set_security(relation: GlobalId, security: &RelationSecurity) -> CatalogOp {

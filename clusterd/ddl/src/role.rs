@@ -244,6 +244,7 @@ fn given_to(catalog: &Catalog, on: &Subject, owner: RoleId) -> Option<CatalogOp>
         Subject::Column { .. }
         | Subject::Constraint(_)
         | Subject::Policy(_)
+        | Subject::Trigger(_)
         | Subject::Role(_)
         | Subject::System => {
             return None;

@@ -1,5 +1,6 @@
 //! INSERT, UPDATE and DELETE.
 
+pub mod called;
 pub mod large;
 mod load;
 mod merge;
@@ -15,6 +16,8 @@ use crate::transaction::claims::WriteKind;
 use crate::transaction::claims::claim_table;
 use crate::transaction::legacy_locks::lock_changed_rows;
 use crate::transaction::scratch;
+use crate::trigger::Firing;
+use catalog::triggers::Event;
 use catalog::{Catalog, Item};
 use large::{delete_all, written_rows};
 use merge::merge_rows;
@@ -22,18 +25,17 @@ use planner::plans::CheckedRows;
 use policies::PendingChecks;
 use returning::ReturningRows;
 use session::Attempt;
+use session::transaction::events::RowChange;
 
 use parts::SpillingCounts;
 use plan::Finishing;
-use plan::memory::Pool;
 use planner::plans::Returning;
 use planner::query::OWN_TRANSACTION;
 use planner::statement::{RandomDefault, with_random_defaults};
 use repr::error::Result;
-use repr::{Datum, Diff, Feature, Row, SqlError, SqlState, SqlType, Timestamp};
+use repr::{Datum, Diff, Feature, Row, SqlType, Timestamp};
 use session::adapter::read_point::ReadPoint;
 
-use session::registry::CancelHandle;
 use session::statement::compiled::{CompiledDml, DmlKind, NowParam};
 use session::statement::new_rows::{self, NewRows};
 use session::statement::output::{Output, RowSet, gather};
@@ -67,12 +69,24 @@ pub async fn dml(
     attempt.txn.current_mut().begin_writing();
     let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     let item = catalog.item(dml.table).ok_or(Failure::CatalogMoved)?;
+    let firing = dml
+        .triggers
+        .as_ref()
+        .map(|triggers| Firing::new(attempt, triggers, point));
+    let firing = firing.transpose()?;
+    if let Some(firing) = &firing {
+        Box::pin(firing.begin(attempt)).await?;
+    }
+    let write = TableWrite {
+        dml,
+        item,
+        firing: firing.as_ref(),
+        params,
+        point,
+    };
     let Some(table) = item.as_table() else {
-        return Err(SqlError::new(
-            SqlState::WRONG_OBJECT_TYPE,
-            format!("\"{}\" is not a table", item.name),
-        )
-        .into());
+        let (count, returned) = Box::pin(called::write_instead(attempt, write)).await?;
+        return Ok(answer(attempt, write, count, &returned, &catalog)?);
     };
     if attempt.are_writes_protected() {
         // DDL waits for the transaction even if the statement finds no rows.
@@ -87,15 +101,7 @@ pub async fn dml(
     let rows = match written_rows(attempt, dml, item, params, point).await? {
         WrittenRows::Few(rows) => rows,
         WrittenRows::Many(rows) => {
-            return Box::pin(load::write_stream(
-                attempt,
-                dml,
-                (item, table.shard),
-                rows,
-                params,
-                point,
-            ))
-            .await;
+            return Box::pin(load::write_stream(attempt, write, table.shard, rows)).await;
         }
     };
     if let Some(scope) = scope {
@@ -103,42 +109,81 @@ pub async fn dml(
         reads.omit_table(table.shard, UncheckedRead::KeysOfLockedRows);
         attempt.txn.reads_mut().add(reads);
     }
-    let changed = changes_of(attempt, dml, item, rows, params, point, None).await?;
-    if attempt.are_writes_protected() && !catalog.level.has(Feature::LockManager) {
-        Box::pin(lock_changed_rows(attempt, table.shard, &changed.updates)).await?;
-    }
-    let count = changed.count;
-    let returned = match &dml.returning {
-        Some(returning) => Some(returning_output(
-            attempt,
-            returning,
-            &changed.returned,
-            params,
-            point.ts,
-            &catalog,
-        )?),
-        None => None,
-    };
-    if dml.kind == DmlKind::Insert && dml.conflict.is_none() {
-        scratch::write(
-            attempt,
-            point,
-            item,
-            table.shard,
-            changed.updates,
-            WriteKind::Insert,
-        )?;
+    let rows = in_written_order(attempt, write, rows)?;
+    let by_row = dml
+        .triggers
+        .as_ref()
+        .is_some_and(|triggers| triggers.call_by_row());
+    let (count, returned) = if by_row {
+        Box::pin(called::write_by_row(attempt, write, rows)).await?
     } else {
-        scratch::write(
-            attempt,
-            point,
-            item,
-            table.shard,
-            changed.updates,
-            WriteKind::Change,
-        )?;
+        let changed = changes_of(attempt, write, rows, None).await?;
+        if attempt.txn.current().has_called() {
+            called::check_untouched(attempt, item, &changed.updates, point)?;
+        }
+        write_changes(attempt, write, changed).await?
+    };
+    Ok(answer(attempt, write, count, &returned, &catalog)?)
+}
+
+/// `returned` are the rows for RETURNING.
+fn answer(
+    attempt: &Attempt<'_>,
+    write: TableWrite<'_>,
+    count: Diff,
+    returned: &[(Row, Diff)],
+    catalog: &Arc<Catalog>,
+) -> Result<Output> {
+    let TableWrite {
+        dml, params, point, ..
+    } = write;
+    let rows = (dml.returning.as_ref())
+        .map(|clause| returning_output(attempt, clause, returned, params, point.ts, catalog));
+    Ok(output(dml.kind, count, rows.transpose()?))
+}
+
+/// One execution of a statement that writes to a table.
+#[derive(Clone, Copy)]
+struct TableWrite<'a> {
+    dml: &'a CompiledDml,
+    item: &'a Arc<Item>,
+    firing: Option<&'a Firing>,
+    params: &'a Params,
+    point: &'a ReadPoint,
+}
+
+impl TableWrite<'_> {
+    fn arity(self) -> usize {
+        self.item.columns().map_or(0, <[_]>::len)
     }
-    Ok(output(dml.kind, count, returned))
+
+    /// The triggers, if one of them may change or skip rows.
+    fn before_triggers(&self) -> Option<&Firing> {
+        self.firing.filter(|firing| firing.planned().change_rows())
+    }
+}
+
+/// Adds changes to the transaction. Returns their number, and the rows for RETURNING.
+async fn write_changes(
+    attempt: &mut Attempt<'_>,
+    write: TableWrite<'_>,
+    changed: DmlChanges<'_>,
+) -> Result<(Diff, Vec<(Row, Diff)>), Failure> {
+    let TableWrite {
+        dml, item, point, ..
+    } = write;
+    let shard = item.shard().ok_or(Failure::CatalogMoved)?;
+    if attempt.are_writes_protected() && !point.state.catalog().level.has(Feature::LockManager) {
+        Box::pin(lock_changed_rows(attempt, shard, &changed.updates)).await?;
+    }
+    let is_plain = dml.kind == DmlKind::Insert && dml.conflict.is_none();
+    let kind = if is_plain {
+        WriteKind::Insert
+    } else {
+        WriteKind::Change
+    };
+    scratch::write(attempt, point, item, shard, changed.updates, kind)?;
+    Ok((changed.count, changed.returned))
 }
 
 fn output(kind: DmlKind, count: Diff, returned: Option<RowSet>) -> Output {
@@ -156,28 +201,20 @@ fn output(kind: DmlKind, count: Diff, returned: Option<RowSet>) -> Output {
 /// Turns the rows of the statement's plan into changes to the table.
 async fn changes_of<'a>(
     attempt: &mut Attempt<'_>,
-    dml: &'a CompiledDml,
-    item: &Arc<Item>,
+    write: TableWrite<'a>,
     rows: Vec<(Row, Diff)>,
-    params: &Params,
-    point: &ReadPoint,
     touched: Option<SpillingCounts>,
 ) -> Result<DmlChanges<'a>, Failure> {
+    let TableWrite {
+        dml,
+        item,
+        firing,
+        params,
+        point,
+    } = write;
     let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
-    let shard = item.shard().ok_or(Failure::CatalogMoved)?;
-    let arity = item.columns().map_or(0, <[_]>::len);
-    let rows = if dml.order_by.is_empty() {
-        rows
-    } else {
-        in_written_order(attempt.cancel, attempt.memory, dml, rows, arity)?
-    };
-    let mut rows = draw_defaults(attempt, &dml.drawn, rows, point.ts, &catalog)?;
-    if let Some(calls) = &dml.sequences {
-        rows = Box::pin(written_numbers(
-            attempt, calls, rows, item.id, params, point,
-        ))
-        .await?;
-    }
+    let (shard, arity) = (item.shard().ok_or(Failure::CatalogMoved)?, write.arity());
+    let mut rows = with_defaults(attempt, write, rows).await?;
     // If several parts of a statement change the same row, the first one wins.
     if let Some(pending) = attempt.txn.current().pending()
         && matches!(dml.kind, DmlKind::Update | DmlKind::Delete)
@@ -185,7 +222,14 @@ async fn changes_of<'a>(
         let old = |row: &Row| row.iter().take_packed(arity).to_row();
         rows.retain(|(row, _)| !pending.has_changed(shard, &old(row)));
     }
+    if let Some(firing) = write
+        .before_triggers()
+        .filter(|_| dml.kind != DmlKind::Merge)
+    {
+        rows = Box::pin(called::before_rows(attempt, firing, dml.kind, rows, arity)).await?;
+    }
     let mut changed = DmlChanges {
+        events: firing.is_some_and(Firing::queues_rows).then(Vec::new),
         updates: Vec::with_capacity(rows.len()),
         count: 0,
         new_rows: new_rows::new_rows(attempt.context, &dml.rules, item, &catalog),
@@ -197,9 +241,7 @@ async fn changes_of<'a>(
     };
     let added = match &dml.conflict {
         None if dml.kind == DmlKind::Merge => {
-            let state = Arc::clone(attempt.txn.snapshot().view(point).0);
-            let shard = state.shard(shard).ok_or(Failure::CatalogMoved)?;
-            merge_rows(attempt, dml, rows, shard, arity, point, &mut changed).map_err(Failure::from)
+            Box::pin(merge_rows(attempt, write, rows, &mut changed)).await
         }
         None => rows
             .into_iter()
@@ -213,8 +255,7 @@ async fn changes_of<'a>(
                 let passed = changed.pass(CheckedRows::Inserted, row);
                 Some((passed.map_err(|error| checked = Err(error)).ok()?, diff))
             }));
-            let resolved =
-                resolve_conflicts(attempt, conflict, rows, item, params, point, &mut changed);
+            let resolved = resolve_conflicts(attempt, write, conflict, rows, &mut changed);
             Box::pin(resolved).await.and(checked.map_err(Failure::from))
         }
     };
@@ -222,17 +263,51 @@ async fn changes_of<'a>(
     if changed.checks.is_needed() && matches!(added, Ok(()) | Err(Failure::Sql(_))) {
         Box::pin(changed.checks.run(attempt, params, point)).await?;
     }
-    added.map(|()| changed)
+    added?;
+    if let Some((firing, events)) = firing.zip(changed.events.take()) {
+        for (change, copies) in events {
+            let mut copies =
+                std::iter::repeat_n(change, usize::try_from(copies).unwrap_or_default());
+            copies.try_for_each(|change| firing.queue(attempt, change))?;
+        }
+    }
+    Ok(changed)
 }
 
-/// Sorts the rows of an INSERT, whose table has `arity` columns.
-fn in_written_order(
-    cancel: &Arc<CancelHandle>,
-    memory: &Arc<Pool>,
-    dml: &CompiledDml,
+/// Completes the values that are new for each row.
+async fn with_defaults(
+    attempt: &mut Attempt<'_>,
+    write: TableWrite<'_>,
     rows: Vec<(Row, Diff)>,
-    arity: usize,
+) -> Result<Vec<(Row, Diff)>, Failure> {
+    let TableWrite {
+        dml,
+        item,
+        params,
+        point,
+        ..
+    } = write;
+    let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
+    let mut rows = draw_defaults(attempt, &dml.drawn, rows, point.ts, &catalog)?;
+    if let Some(calls) = &dml.sequences {
+        rows = Box::pin(written_numbers(
+            attempt, calls, rows, item.id, params, point,
+        ))
+        .await?;
+    }
+    Ok(rows)
+}
+
+/// Sorts the rows of an INSERT.
+fn in_written_order(
+    attempt: &Attempt<'_>,
+    write: TableWrite<'_>,
+    rows: Vec<(Row, Diff)>,
 ) -> Result<Vec<(Row, Diff)>> {
+    let (dml, arity) = (write.dml, write.arity());
+    if dml.order_by.is_empty() {
+        return Ok(rows);
+    }
     // Calls of sequences read further columns, and drop them afterwards.
     let kept = match (&dml.sequences, rows.first()) {
         (Some(_), Some((row, _))) => row.arity(),
@@ -242,7 +317,11 @@ fn in_written_order(
         order_by: dml.order_by.clone(),
         ..Finishing::trivial(kept)
     };
-    let rows = gather(finishing.finish(rows)?.map(Ok), cancel, memory)?;
+    let rows = gather(
+        finishing.finish(rows)?.map(Ok),
+        attempt.cancel,
+        attempt.memory,
+    )?;
     Ok(rows.into_iter().map(|row| (row, 1)).collect())
 }
 
@@ -303,6 +382,8 @@ pub(super) struct DmlChanges<'a> {
     returned: Vec<(Row, Diff)>,
     /// For a load: the rows (MERGE) or keys (ON CONFLICT) that its chunks have changed so far.
     touched: Option<SpillingCounts>,
+    /// The changes before they are consolidated, if AFTER triggers need them.
+    events: Option<Vec<(RowChange, Diff)>>,
 }
 
 impl DmlChanges<'_> {
@@ -320,12 +401,14 @@ impl DmlChanges<'_> {
             // The rows of a MERGE are taken apart by `merge::merge_rows`.
             DmlKind::Insert | DmlKind::Merge => {
                 let row = self.pass(CheckedRows::Inserted, row)?;
+                self.note(Event::Insert, None, Some(&row), diff);
                 self.updates.push((row.clone(), diff));
                 row
             }
             // The columns after those of the table are for RETURNING.
             DmlKind::Delete => {
                 let old = row.iter().take_packed(arity).to_row();
+                self.note(Event::Delete, Some(&old), None, diff);
                 self.updates.push((old, -diff));
                 row
             }
@@ -339,6 +422,7 @@ impl DmlChanges<'_> {
                     let others = returned.iter().skip(arity);
                     returned = Row::pack(new.iter().chain(others));
                 }
+                self.note(Event::Update, Some(&old), Some(&new), diff);
                 self.updates.push((old, -diff));
                 self.updates.push((new, diff));
                 returned
@@ -351,12 +435,21 @@ impl DmlChanges<'_> {
     }
 
     pub fn insert(&mut self, row: Row, diff: Diff) {
+        self.note(Event::Insert, None, Some(&row), diff);
         self.write(row, diff, 0);
     }
 
     pub fn update(&mut self, old: Row, new: Row, diff: Diff) {
+        self.note(Event::Update, Some(&old), Some(&new), diff);
         self.updates.push((old, -diff));
         self.write(new, diff, OWN_TRANSACTION);
+    }
+
+    fn note(&mut self, event: Event, old: Option<&Row>, new: Option<&Row>, copies: Diff) {
+        if let Some(events) = &mut self.events {
+            let (old, new) = (old.cloned(), new.cloned());
+            events.push((RowChange { event, old, new }, copies));
+        }
     }
 
     fn write(&mut self, row: Row, diff: Diff, xmax: u32) {
@@ -373,6 +466,7 @@ impl DmlChanges<'_> {
     }
 
     pub(super) fn delete(&mut self, row: Row, diff: Diff) {
+        self.note(Event::Delete, Some(&row), None, diff);
         self.count = self.count.saturating_add(diff);
         self.updates.push((row, -diff));
         self.updates.push(gap());

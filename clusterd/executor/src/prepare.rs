@@ -30,6 +30,7 @@ use session::limits::statement_timeout;
 use session::registry::CancelHandle;
 use session::secrecy;
 use session::statement::access::needs_read_point;
+use session::statement::calls::RoutineCalls;
 use session::statement::compiled::Compiled;
 use session::statement::cursor::Cursors;
 use session::statement::prepared::{PlanScope, Prepared, Source, Statements};
@@ -127,6 +128,7 @@ impl Preparer<'_> {
                 param_types,
                 desc,
                 reads_catalog: compiled.looks_into_catalog(),
+                calls: RoutineCalls::of(&compiled),
                 compiled,
                 needs,
                 policies,
@@ -336,7 +338,7 @@ fn plan_source(
 ) -> Result<(Plan, Needs, ParamTypes, bool)> {
     let attempt = |view: &SessionView<'_>, reads_clock| {
         let params = ParamTypes::new(source.declared.clone());
-        let mut params = params.with_variables(Arc::clone(&source.variables));
+        let mut params = params.in_scope(source.scope.clone());
         let plan = plan_with_needs(view, &source.statement, &source.clauses, &mut params);
         plan.map(|(plan, needs)| (plan, needs, params, reads_clock))
     };
@@ -469,6 +471,16 @@ pub fn current_plan(
         )),
     };
     planner.seeing_own_writes(from, |prepared| &prepared.compiled, point)
+}
+
+/// A new plan for a statement of a routine, if the old one is outdated and a new one can be reused.
+pub(crate) fn renewed(attempt: &Attempt<'_>, prepared: &Prepared) -> Result<Option<Arc<Prepared>>> {
+    let point = attempt.txn.snapshot().read_point();
+    let point =
+        point.filter(|at| prepared.scope.is_some() && !preparer(attempt).is_current(prepared, at));
+    point
+        .map(|point| replan(attempt, prepared, point))
+        .transpose()
 }
 
 /// Plans a statement again, which must keep the parameters and columns that the client knows.

@@ -4,6 +4,7 @@
 pub mod advance;
 pub mod analyze;
 mod arranged;
+mod calls;
 pub(crate) mod coarse;
 mod cursor;
 mod index_reads;
@@ -173,7 +174,7 @@ pub async fn select_set(
             let budget = Budget {
                 fetch_rows: params
                     .fetch_rows
-                    .filter(|_| !select.exec.looks_into_catalog()),
+                    .filter(|_| !select.exec.looks_into_catalog() && !select.exec.calls_routines()),
                 ..sent_row_by_row(select)
             };
             match budgeted_answer(attempt, select, params, point, &budget).await? {
@@ -261,7 +262,7 @@ fn scan_rows(
         return Err(SqlError::internal("the query does not read one table").into());
     };
     let mfp = Mfp::clone(&mfp).project(exec.finishing.project.iter().copied());
-    let (state, ts) = attempt.txn.snapshot().view(point);
+    let (state, ts) = attempt.txn.statement_view(point);
     let scan = TableScan::new(state, *shard, ts, mfp, attempt.context.eval.clone());
     Ok(ScannedRows::new(scan?, attempt.cancel.clone()))
 }
@@ -415,7 +416,8 @@ async fn budgeted_answer(
         | Effect::SetConfig { .. }
         | Effect::ExportSnapshot
         | Effect::Lock(_)
-        | Effect::Steps(_) => None,
+        | Effect::Steps(_)
+        | Effect::Call { .. } => None,
     });
     let Some(calls) = calls else {
         return Ok(rows);
@@ -622,7 +624,7 @@ async fn run_effect(
             Ok(())
         }
         // They need the rows.
-        Effect::Sequences(_) | Effect::Lock(_) | Effect::Steps(_) => Ok(()),
+        Effect::Sequences(_) | Effect::Lock(_) | Effect::Steps(_) | Effect::Call { .. } => Ok(()),
     }
 }
 
@@ -833,7 +835,7 @@ pub fn check_queues(adapter: &Adapter, txn: &Transaction) -> Result<(), Failure>
 
 /// The tables as this transaction sees them.
 fn own_view(txn: &Transaction, point: &ReadPoint) -> TableView {
-    let (state, ts) = txn.snapshot().view(point);
+    let (state, ts) = txn.statement_view(point);
     TableView {
         state: Arc::clone(state),
         ts,

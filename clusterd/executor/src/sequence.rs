@@ -9,6 +9,7 @@ mod demand;
 
 use crate::advisory::{advisory_lock, unlock_all};
 use crate::notify;
+use crate::routine::{CallKind, call_from_plan};
 use crate::transaction::durable_locks::locks_held;
 use crate::transaction::scratch::empty_txn;
 use crate::transaction::{rejection, speculation};
@@ -30,6 +31,7 @@ use session::context::Context;
 use session::numbers::sequence_position;
 use session::numbers::{CURRENT, NEXT, SessionNumbers};
 use session::rights::check_sequence;
+use session::statement::calls::asks_beyond_routines;
 use session::statement::params::Params;
 use session::transaction::Transaction;
 use session::transaction::failure::Failure;
@@ -84,12 +86,17 @@ pub(crate) async fn answered_numbers(
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Vec<Row>, Failure> {
-    catch_up(attempt).await?;
+    let is_needed = !calls.sequences().is_empty() || calls.exprs().any(asks_beyond_routines);
+    catch_up(attempt, is_needed).await?;
     complete_rows(attempt, calls, rows, None, params, point).await
 }
 
-/// Lets this node apply everything that was committed before the statement began.
-pub(super) async fn catch_up(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
+/// Lets this node apply everything that was committed before the statement began. Calls of routines
+/// do not need that.
+pub(super) async fn catch_up(attempt: &mut Attempt<'_>, is_needed: bool) -> Result<(), Failure> {
+    if !is_needed {
+        return Ok(());
+    }
     // Outside of a block, the statement has just requested its read point.
     let point = attempt.txn.snapshot().read_point();
     let is_new = attempt.txn.status().is_single() && point.is_some_and(ReadPoint::is_confirmed);
@@ -284,10 +291,24 @@ async fn evaluate(
         let value = calls.answers.evaluate(|| value_of(expr, row, &calls.ctx));
         match value {
             Ok(value) => return Ok(Value::Packed(value?)),
+            Err(SequenceCall::Routine(call)) => {
+                calls
+                    .answers
+                    .answer(call_from_plan(attempt, &call, CallKind::ByRow).await?);
+            }
+            Err(SequenceCall::RandomBytes(count)) => {
+                let mut bytes = vec![0; count];
+                attempt.adapter.host().rng.fill(&mut bytes);
+                calls
+                    .answers
+                    .answer(Row::pack_slice(&[Datum::Bytes(&bytes)]));
+            }
             Err(call) => {
                 let answer =
                     run_sequence_call(attempt, call, &calls.catalog, calls.written).await?;
-                calls.answers.answer(answer);
+                calls
+                    .answers
+                    .answer(Row::pack_slice(&[answer.map_or(Datum::Null, Datum::Int64)]));
             }
         }
     }
@@ -314,7 +335,9 @@ async fn run_sequence_call(
         | SequenceCall::UnlockAll
         | SequenceCall::Notify { .. }
         | SequenceCall::Stop { .. }
-        | SequenceCall::ResetStatements => None,
+        | SequenceCall::ResetStatements
+        | SequenceCall::RandomBytes(_)
+        | SequenceCall::Routine(_) => None,
     };
     if let Some((sequence, enough, written)) = needed {
         check_sequence(attempt, sequence, enough, catalog, written)?;
@@ -363,6 +386,9 @@ async fn run_sequence_call(
         SequenceCall::ResetStatements => {
             Box::pin(statements::reset(attempt)).await?;
             Ok(None)
+        }
+        SequenceCall::RandomBytes(_) | SequenceCall::Routine(_) => {
+            Err(SqlError::internal("the call returns no number").into())
         }
     }
 }
@@ -496,6 +522,7 @@ async fn set_sequence(
         attempt.txn.sequences_mut().start(id, to);
     } else {
         check_decided(attempt.txn, id)?;
+        attempt.calls_mut().note_lasting_effect();
         commit_position(attempt, item, to).await?;
         attempt.numbers_mut().forget_taken(id);
     }

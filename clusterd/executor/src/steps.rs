@@ -12,11 +12,12 @@ use repr::{Datum, Row, Timestamp};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
+use session::statement::calls::asks_beyond_routines;
 use session::statement::output::gather;
 use session::statement::params::Params;
 use session::transaction::failure::Failure;
 
-pub(super) async fn rows_in_steps(
+pub(crate) async fn rows_in_steps(
     attempt: &mut Attempt<'_>,
     steps: &RowSteps,
     rows: Vec<Row>,
@@ -36,7 +37,7 @@ pub(super) async fn rows_in_steps(
     }
     let mut last = offset_limit(attempt.context, &steps.range, params, point.ts)?;
     let is_sorted = !steps.order_by.is_empty();
-    catch_up(attempt).await?;
+    catch_up(attempt, steps.exprs().any(asks_beyond_routines)).await?;
     let calls = calls_at(attempt.context, attempt.txn, point);
     let mut answer = vec![];
     for row in rows {

@@ -1,13 +1,14 @@
 //! Runs planned statements: with their limits, their retries and, in autocommit mode, their commit.
 
 pub(crate) mod cached;
+mod calling;
 pub(crate) mod commit;
 pub(super) mod control;
 pub mod copy;
 mod cursor;
-mod do_block;
 mod execute;
 mod explain;
+mod nested;
 pub(crate) mod portal;
 pub mod replay;
 mod retry;
@@ -24,6 +25,7 @@ use executor::advisory;
 use executor::prepare::authorize::AuthorizationPhase;
 use executor::prepare::params::named_params;
 use executor::prepare::{self, current_plan};
+use executor::routine::needs_block;
 use executor::transaction::block::{end_single_statement, fail_transaction};
 use executor::transaction::durable_locks::settle_locks;
 use executor::transaction::locks;
@@ -36,13 +38,14 @@ use session::limits::start_clock;
 use session::monitoring::statements;
 use session::rights::without_hidden_values;
 use session::statement::access::needs_read_point;
+use session::statement::calls::RoutineCalls;
 use session::statement::compiled::Compiled;
 use session::statement::output::Output;
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
 use session::statement::repeatability::is_query_or_write;
 use session::transaction::failure::Failure;
-use session::{Session, limits, secrecy};
+use session::{Session, limits};
 use speculation::{Next, Verdict};
 use statement::run_with_retries;
 use std::pin::pin;
@@ -60,7 +63,7 @@ pub(crate) async fn run(
     let mut result = if locks_before_read_point(session, &prepared) {
         Box::pin(run_speculatively(session, &prepared, params)).await
     } else {
-        run_nested(session, Arc::clone(&prepared), params).await
+        run_untimed(session, Arc::clone(&prepared), params).await
     };
     let took = session.adapter().host().clock.now().since(began);
     session
@@ -96,10 +99,10 @@ async fn run_speculatively(
     params: &Params,
 ) -> Result<Output> {
     if !speculation::begin(session).await? {
-        return run_nested(session, Arc::clone(prepared), params).await;
+        return run_untimed(session, Arc::clone(prepared), params).await;
     }
     loop {
-        let done = run_nested(session, Arc::clone(prepared), params).await;
+        let done = run_untimed(session, Arc::clone(prepared), params).await;
         match speculation::conclude(session, done.as_ref().err(), Next::Continue).await {
             Verdict::Valid => return done,
             Verdict::Again => {}
@@ -108,32 +111,64 @@ async fn run_speculatively(
     }
 }
 
-/// As [`run`], but not timed: nested statements count towards the time of their DO.
-async fn run_nested(
+async fn run_untimed(
     session: &mut Session,
     prepared: Arc<Prepared>,
     params: &Params,
 ) -> Result<Output> {
-    session.txn().status().accepts(&prepared.source.statement)?;
-    if session.request().has_speculation() && !is_query_or_write(&prepared.source.statement) {
+    let statement = &*prepared.source.statement;
+    session.txn().status().accepts(statement)?;
+    if session.request().has_speculation() && !is_query_or_write(statement) {
         Box::pin(speculation::end(session)).await?;
     }
     settle_locks(&mut session.attempt()).await?;
-    if let Statement::Do(block) = &*prepared.source.statement {
-        let done = do_block::run_do(session, block).await;
-        return done.map_err(|error| secrecy::without_secrets(error, &prepared.source.text));
-    }
-    session.adapter().metrics().statements.inc();
     if let Some(advice) = prepared.advice {
         session.messages_mut().notice(repr::Notice::plain(advice));
     }
     start_clock(session);
+    session.attempt().calls_mut().set_runner(&nested::Runner);
+    let result = if prepared.calls != RoutineCalls::None || matches!(statement, Statement::Do(_)) {
+        Box::pin(calling::run(session, &prepared, params)).await
+    } else {
+        match run_limited(session, &prepared, params).await {
+            Err(error) if needs_block(&error) && session.txn().status().is_single() => {
+                end_single_statement(&mut session.attempt());
+                Box::pin(calling::run(session, &prepared, params)).await
+            }
+            Ok(output)
+                if session.txn().current().has_events()
+                    || matches!(statement, Statement::SetConstraints { .. }) =>
+            {
+                Box::pin(calling::finish(&mut session.attempt(), &prepared, output)).await
+            }
+            result => result,
+        }
+    };
+    match result {
+        Err(_) => fail_transaction(&mut session.attempt()),
+        // COPY keeps its locks while it receives rows.
+        Ok(Output::CopyIn(_)) => {}
+        Ok(_) => locks::settle(&mut session.attempt()),
+    }
+    result
+}
+
+/// Runs a statement within its limits, with the retries that need nothing to be undone.
+async fn run_limited(
+    session: &mut Session,
+    prepared: &Arc<Prepared>,
+    params: &Params,
+) -> Result<Output> {
+    session.adapter().metrics().statements.inc();
     let format = prepare::preparer(&session.attempt()).input_format();
     session.context_mut().eval.format = format;
-    let guard = limits::statement_limits(&session.attempt());
-    let result = match &*prepared.source.statement {
+    let (guard, prepared) = (
+        limits::statement_limits(&session.attempt()),
+        Arc::clone(prepared),
+    );
+    let result = match &*Arc::clone(&prepared.source.statement) {
         Statement::Copy(copy) if !copy.streams() => {
-            Box::pin(run_copy(session, copy, Arc::clone(&prepared), params)).await
+            Box::pin(run_copy(session, copy, prepared, params)).await
         }
         _ => {
             guard
@@ -142,25 +177,24 @@ async fn run_nested(
         }
     };
     session.txn_mut().current_mut().set_speculative(false);
+    end_statement(&mut session.attempt(), result).await
+}
+
+/// Gives back the advisory locks that only discarded attempts have needed, or completes the error.
+async fn end_statement(attempt: &mut Attempt<'_>, result: Result<Output>) -> Result<Output> {
     let result = match result {
-        Ok(output) if session.durable_locks().has_void() => {
-            let given_back = Box::pin(advisory::release_unused_locks(&mut session.attempt())).await;
-            given_back.map(|()| output)
+        Ok(output) if attempt.durable_locks().has_void() && !attempt.calls().is_pinned() => {
+            Box::pin(advisory::release_unused_locks(attempt))
+                .await
+                .map(|()| output)
         }
         // As in PostgreSQL, a session keeps the locks that a failed statement has taken.
         result => result,
     };
-    let result = result.map_err(|error| {
-        let named = with_index_name(session.adapter().env().storage().view().catalog(), &error);
-        without_hidden_values(&session.attempt(), named.unwrap_or(error))
-    });
-    match result {
-        Err(_) => fail_transaction(&mut session.attempt()),
-        // COPY keeps its locks while it receives rows.
-        Ok(Output::CopyIn(_)) => {}
-        Ok(_) => locks::settle(&mut session.attempt()),
-    }
-    result
+    result.map_err(|error| {
+        let named = with_index_name(attempt.adapter.env().storage().view().catalog(), &error);
+        without_hidden_values(attempt, named.unwrap_or(error))
+    })
 }
 
 /// One attempt at a statement. The caller retries it after a conflict.
@@ -182,25 +216,31 @@ pub(crate) async fn attempt(
     if !needs_read_point(&prepared.source.statement) {
         return boxed_control(session, prepared, params).await;
     }
-    let output = {
-        let mut attempt = session.attempt();
-        let done = execute(&mut attempt, prepared, params, start).await;
-        // An attempt that has to wait for locks is discarded. Any other is kept, because the client
-        // sees its result or error.
-        if !matches!(done, Err(Failure::Locking(_))) {
-            keep_attempt(&mut attempt);
-        }
-        done?
-    };
+    let output = attempt_at_read_point(session.attempt(), prepared, params, start).await?;
     if session.txn().status().is_single() && !session.txn().current().is_in_round() {
         // COPY FROM and SUBSCRIBE continue after this. They end their transaction themselves.
         match output {
             Output::Subscribe(_) => session.txn_mut().snapshot_mut().release_read_point(),
             Output::CopyIn(_) => {}
-            _ => commit::commit(session).await?,
+            _ => commit::commit(&mut session.attempt()).await?,
         }
     }
     Ok(output)
+}
+
+async fn attempt_at_read_point(
+    mut attempt: Attempt<'_>,
+    prepared: &Arc<Prepared>,
+    params: &Params,
+    start: Start,
+) -> Result<Output, Failure> {
+    let done = execute(&mut attempt, prepared, params, start).await;
+    // An attempt that has to wait for locks is discarded. Any other is kept, because the client sees
+    // its result or error.
+    if !matches!(done, Err(Failure::Locking(_))) {
+        keep_attempt(&mut attempt);
+    }
+    done
 }
 
 /// Boxed because EXECUTE runs another statement: the future's type would be recursive.
@@ -221,27 +261,35 @@ async fn attempt_control(
         authorize_control(&session.attempt(), prepared)?;
         return control::run_control(session, prepared, params).await;
     }
-    let mut attempt = session.attempt();
-    let point = statement_read_point(&mut attempt).await?;
-    let current = current_plan(&mut attempt, prepared, &point)?;
-    attempt.txn.read_catalog_if(current.reads_catalog);
-    // The values depend on the catalog but are used in another statement, so that planning this
-    // one again would not check them.
-    attempt.txn.catalog_changes_mut().history_mut().give_up();
-    let params = named_params(attempt.context, attempt.txn, params, &point)?;
-    prepare::preparer(&attempt).check_transaction(
-        &current.compiled,
-        &[],
-        &point,
-        AuthorizationPhase::Run,
-    )?;
-    drop(attempt);
+    let (current, params) = current_control(&mut session.attempt(), prepared, params).await?;
     let output = control::run_control(session, &current, &params).await?;
     // In autocommit mode the next statement needs a new read point.
     if !matches!(output, Output::CopyIn(_) | Output::Subscribe(_)) {
         end_single_statement(&mut session.attempt());
     }
     Ok(output)
+}
+
+/// The plan and the parameters of a control statement whose values depend on the catalog.
+async fn current_control(
+    attempt: &mut Attempt<'_>,
+    prepared: &Arc<Prepared>,
+    params: &Params,
+) -> Result<(Arc<Prepared>, Params)> {
+    let point = statement_read_point(attempt).await?;
+    let current = current_plan(attempt, prepared, &point)?;
+    attempt.txn.read_catalog_if(current.reads_catalog);
+    // The values depend on the catalog but are used in another statement, so that planning this
+    // one again would not check them.
+    attempt.txn.catalog_changes_mut().history_mut().give_up();
+    let params = named_params(attempt.context, attempt.txn, params, &point)?.into_owned();
+    prepare::preparer(attempt).check_transaction(
+        &current.compiled,
+        &[],
+        &point,
+        AuthorizationPhase::Run,
+    )?;
+    Ok((current, params))
 }
 
 /// Authorizes a statement that needs no read point. The statement may then wait for a long time, so

@@ -641,6 +641,7 @@ fn log_op(catalog: &Catalog, op: &CatalogOp) {
         | CatalogOp::SetMembership { .. }
         | CatalogOp::SetGrants { .. }
         | CatalogOp::SetSecurity { .. }
+        | CatalogOp::SetTriggers { .. }
         | CatalogOp::SetOwner { .. }
         | CatalogOp::SetDefaultGrants { .. }
         | CatalogOp::Audit(_)

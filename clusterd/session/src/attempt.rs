@@ -17,19 +17,23 @@ use crate::monitoring::reports::Reports;
 use crate::numbers::SessionNumbers;
 use crate::registry::{CancelHandle, RunningGuard, SessionKey};
 use crate::request::Request;
+use crate::routines::CallStack;
 use crate::running::RunningStatement;
+use crate::settings::SavedSettings;
 use crate::statement::compiled::CachedMfp;
 use crate::statement::control::ControlPlans;
 use crate::statement::cursor::Cursors;
 use crate::statement::prepared::Statements;
 use crate::transaction::attempt::AttemptStart;
 use crate::transaction::claims::Claim;
-use crate::transaction::reads::UncheckedRead;
-use crate::transaction::{Transaction, TransactionBlock};
+use crate::transaction::reads::{ReadScope, UncheckedRead};
+use crate::transaction::references::noted::KeyChanges;
+use crate::transaction::{CurrentStatement, Transaction, TransactionBlock};
 use crate::{Session, SessionParts};
 use plan::Mfp;
 use plan::memory::{MemoryAccount, Pool};
 use plan::mfp::MfpPlan;
+use planner::routine::trigger::FiringMode;
 use protocol::locks::LockCommand;
 use repr::Timestamp;
 use state::command::{Check, Token};
@@ -48,6 +52,8 @@ pub struct Attempt<'s> {
     /// Where the attempt's additions to the transaction begin; `None` if there is nothing to take
     /// back.
     start: Option<AttemptStart>,
+    /// For a statement of a routine: the state of the calling statement, which gets it back afterwards.
+    caller: Option<Box<(CurrentStatement, RunningStatement, KeyChanges)>>,
 }
 
 impl Session {
@@ -62,6 +68,7 @@ impl Session {
             messages: &mut self.messages,
             parts: &mut self.parts,
             start: None,
+            caller: None,
         }
     }
 }
@@ -69,12 +76,145 @@ impl Session {
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         if let Some(start) = self.start.take() {
+            if let Some((savepoint, settings)) = self.txn.discard_calls(&start) {
+                self.follow_rollback(savepoint, settings);
+            }
             self.txn.discard_attempt(start);
+        }
+        if let Some(caller) = self.caller.take() {
+            let noted;
+            (*self.txn.current_mut(), self.parts.running, noted) = *caller;
+            self.txn.references_mut().restore_noted(noted);
         }
     }
 }
 
 impl Attempt<'_> {
+    /// Another attempt at the same statement, which is kept or discarded by itself.
+    pub fn again(&mut self) -> Attempt<'_> {
+        Attempt {
+            adapter: self.adapter,
+            cancel: self.cancel,
+            memory: self.memory,
+            context: self.context,
+            txn: self.txn,
+            messages: self.messages,
+            parts: self.parts,
+            start: None,
+            caller: None,
+        }
+    }
+
+    /// For a statement of a routine that this statement calls.
+    pub fn nested(&mut self) -> Attempt<'_> {
+        let running = self.parts.running.for_nested();
+        // A statement is planned for the newest catalog, so it needs the tables of that.
+        let is_stable = self.parts.calls.is_stable() && self.txn.catalog_changes().ops().is_empty();
+        let current = self.txn.current().for_nested(is_stable);
+        let caller = (
+            std::mem::replace(self.txn.current_mut(), current),
+            std::mem::replace(&mut self.parts.running, running),
+            self.txn.references_mut().take_noted(),
+        );
+        let mut nested = self.again();
+        nested.caller = Some(Box::new(caller));
+        nested
+    }
+
+    /// Called before the first attempt at a statement.
+    pub fn begin_statement(&mut self) {
+        self.parts.running = RunningStatement::default();
+        self.parts.numbers.begin_statement();
+        self.parts.durable_locks.begin_statement();
+        self.parts.held_locks.begin_statement();
+    }
+
+    /// Called before another attempt, which uses the numbers and locks of the discarded one again.
+    pub fn begin_retry(&mut self) {
+        self.parts.running.count_retry();
+        self.parts.numbers.use_again();
+        self.parts.durable_locks.use_again();
+        self.parts.held_locks.begin_retry();
+    }
+
+    /// Called before the attempt's plan calls a routine. From here on, all that routines do is taken back
+    /// with the attempt, and its queries go on reading the state that there is now.
+    pub fn protect_calls(&mut self) {
+        let effects = self.parts.calls.lasting_effects();
+        self.txn.freeze_statement();
+        if let Some(start) = &mut self.start {
+            self.txn
+                .protect_calls(start, &self.context.settings, effects);
+        }
+    }
+
+    /// Whether the attempt would leave nothing if it were dropped now, although it has called routines.
+    pub fn can_discard_calls(&self) -> bool {
+        let effects = self.parts.calls.lasting_effects();
+        self.start
+            .as_ref()
+            .is_some_and(|start| start.effects_before_calls() == Some(effects))
+    }
+
+    /// Closes the scope of a routine's reads. They are not those of any query that is running, which
+    /// might be repeated or narrowed.
+    pub fn keep_reads_of_call(&mut self, scope: ReadScope) {
+        self.txn.keep_reads_of_call(scope, self.start.as_ref());
+    }
+
+    /// Restores the settings and closes the cursors after a rollback to the savepoint with this number.
+    pub fn follow_rollback(&mut self, savepoint: u64, settings: SavedSettings) {
+        if self.context.settings.differ_from(&settings) {
+            let before = self.context.settings.reported();
+            self.context.settings.restore(settings);
+            self.report_changes(&before);
+        }
+        self.parts.cursors.close_since(savepoint);
+    }
+
+    /// Ends the transaction block and returns to autocommit mode.
+    pub fn end_block(&mut self, committed: bool) {
+        self.leave_block(committed);
+        self.release_locks();
+    }
+
+    /// As [`Attempt::end_block`], but the session keeps its locks.
+    pub fn leave_block(&mut self, committed: bool) {
+        let before = self.context.settings.reported();
+        self.context.settings.end_transaction(committed);
+        self.report_changes(&before);
+        self.reset_transaction(TransactionBlock::Auto);
+        self.parts.cursors.end_block(committed);
+    }
+
+    /// From here on, a conflict may make the server run the work of routines again.
+    pub fn allow_restart(&mut self, is_allowed: bool) {
+        let locks = is_allowed.then(|| self.parts.durable_locks.session_locks().clone());
+        self.parts.calls.set_restart_point(locks);
+    }
+
+    /// Whether a rollback would undo all that has happened since [`Attempt::allow_restart`].
+    pub fn may_restart(&self) -> bool {
+        self.parts
+            .calls
+            .may_restart(self.parts.durable_locks.session_locks())
+    }
+
+    pub fn firing_mode(&self) -> FiringMode {
+        FiringMode {
+            is_replica: self.context.settings.is_replica(),
+            as_owner: self.context.is_of_server(),
+        }
+    }
+
+    pub fn calls(&self) -> &CallStack {
+        &self.parts.calls
+    }
+
+    pub fn calls_mut(&mut self) -> &mut CallStack {
+        &mut self.parts.calls
+    }
+
     /// The CLUSTER in whose share of the log the session writes. `None` if it does not exist.
     pub fn writing_cluster(&self) -> Option<repr::ClusterId> {
         let (state, name) = (

@@ -201,6 +201,7 @@ impl Names<'_> {
             },
             Subject::Constraint(_) => ("constraint", unnamed()),
             Subject::Policy(_) => ("policy", unnamed()),
+            Subject::Trigger(_) => ("trigger", unnamed()),
             Subject::Schema(id) => ("schema", self.schema(*id).unwrap_or_default()),
             Subject::Database(id) => {
                 let database = catalog.databases.get(id);
@@ -468,6 +469,14 @@ impl Names<'_> {
                 let item = self.item(*item);
                 let deed = item.and_then(|item| self.of_item("alter", &item, details));
                 deed.into_iter().collect()
+            }
+            CatalogOp::SetTriggers { relation, triggers } => {
+                let names = Vec::from_iter(triggers.iter().map(|trigger| trigger.name.as_str()));
+                let (details, item) = (
+                    format!("triggers ({})", names.join(", ")),
+                    self.item(*relation),
+                );
+                Vec::from_iter(item.and_then(|item| self.of_item("alter", &item, details)))
             }
             CatalogOp::SetTimestampInterval { source, us } => {
                 let details = match us {

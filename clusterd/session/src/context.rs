@@ -24,6 +24,8 @@ pub use catalog_reads::{CatalogReads, NameLookup};
 pub struct Context {
     session: Session,
     pid: i32,
+    /// Whether the server has begun the session for work of its own, such as expiry.
+    is_of_server: bool,
     /// The role as which the client has logged in.
     pub user: String,
     pub database: String,
@@ -54,6 +56,7 @@ impl Context {
         let mut context = Context {
             session,
             pid,
+            is_of_server: false,
             user,
             database,
             settings,
@@ -83,9 +86,18 @@ impl Context {
         };
         let mut hasher = DefaultHasher::new();
         // The session state that plans depend on.
-        (&self.database, &self.user).hash(&mut hasher);
+        (&self.database, &self.user, self.is_of_server).hash(&mut hasher);
         self.settings.hash_values(&mut hasher);
         self.hash = hasher.finish();
+    }
+
+    pub(crate) fn set_of_server(&mut self) {
+        (self.is_of_server, self.derived_at) = (true, None);
+        self.derive();
+    }
+
+    pub fn is_of_server(&self) -> bool {
+        self.is_of_server
     }
 
     /// The role whose privileges count: `current_user`.
@@ -95,7 +107,7 @@ impl Context {
 
     /// Notes which role SET ROLE has named.
     pub fn note_role(&mut self, catalog: &Catalog) {
-        let role = catalog.role_by_name(self.role());
+        let role = catalog.role_by_name(self.settings.session_acts_as());
         self.acts_as = role.map(|role| (role.name.clone(), role.id));
     }
 

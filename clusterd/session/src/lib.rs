@@ -31,6 +31,7 @@ pub mod numbers;
 pub mod registry;
 pub mod request;
 pub mod rights;
+pub mod routines;
 pub mod running;
 pub mod secrecy;
 pub mod settings;
@@ -65,6 +66,7 @@ use repr::format::FormatCtx;
 use repr::{Notice, SqlError, SqlState, Timestamp};
 use request::Request;
 use rights::{is_identity, may_set_role};
+use routines::CallStack;
 use running::RunningStatement;
 use settings::Settings;
 use statement::compiled::CachedMfp;
@@ -100,6 +102,7 @@ struct SessionParts {
     last_commit: Timestamp,
     request: Request,
     running: RunningStatement,
+    calls: CallStack,
     /// Deadline of the current or last statement (`statement_timeout`).
     ends_at: Option<host::Instant>,
     numbers: SessionNumbers,
@@ -233,6 +236,7 @@ impl Session {
                 Err(error) => return Err(error),
             }
         }
+        settings.begin_replication_role(role.superuser);
         if let Some(claims) = claims {
             settings.set_claims(claims);
         }
@@ -262,7 +266,10 @@ impl Session {
             .client
             .map(|client| client.ip().to_canonical().to_string());
         let client = client.unwrap_or_default();
-        let context = Context::new(session, key.pid, start.user, database, settings);
+        let mut context = Context::new(session, key.pid, start.user, database, settings);
+        if !is_client {
+            context.set_of_server();
+        }
         let parts = SessionParts {
             key,
             activity,
@@ -271,6 +278,7 @@ impl Session {
             last_commit: 0,
             request: Request::default(),
             running: RunningStatement::default(),
+            calls: CallStack::default(),
             ends_at: None,
             numbers: SessionNumbers::default(),
             held_locks: HeldLocks::default(),
@@ -366,15 +374,8 @@ impl Session {
 
     /// Ends the transaction block and returns to autocommit mode.
     pub fn end_block(&mut self, committed: bool) {
-        let mut attempt = self.attempt();
-        let before = attempt.context.settings.reported();
-        attempt.context.settings.end_transaction(committed);
-        attempt.report_changes(&before);
-        attempt.reset_transaction(TransactionBlock::Auto);
-        attempt.release_locks();
-        drop(attempt);
+        self.attempt().end_block(committed);
         close_portals(&mut self.portals);
-        self.parts.cursors.end_block(committed);
     }
 }
 
@@ -396,22 +397,6 @@ impl Drop for Session {
 }
 
 impl Session {
-    /// Called before the first attempt at a statement.
-    pub fn begin_statement(&mut self) {
-        self.parts.running = RunningStatement::default();
-        self.parts.numbers.begin_statement();
-        self.parts.durable_locks.begin_statement();
-        self.parts.held_locks.begin_statement();
-    }
-
-    /// Called before another attempt, which uses the numbers and locks of the discarded one again.
-    pub fn begin_retry(&mut self) {
-        self.parts.running.count_retry();
-        self.parts.numbers.use_again();
-        self.parts.durable_locks.use_again();
-        self.parts.held_locks.begin_retry();
-    }
-
     /// A simple query destroys the unnamed statement and portal.
     pub fn close_unnamed(&mut self) {
         self.parts.statements.remove("");

@@ -9,6 +9,7 @@ use repr::error::Result;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 /// Ends a statement early: when it is cancelled, at its timeout, or at shutdown.
@@ -30,15 +31,32 @@ impl StatementLimits {
             }
             polled
         });
-        let reason = tokio::select! {
-            biased;
-            done = &mut statement => return done,
-            reason = self.cancel.ended_early() => reason,
-        };
-        if self.cancel.is_committing() {
-            statement.await
-        } else {
-            Err(reason)
+        let depth = self.cancel.call_depth();
+        loop {
+            let reason = tokio::select! {
+                biased;
+                done = &mut statement => return done,
+                reason = self.cancel.ended_early() => reason,
+            };
+            if self.cancel.is_committing() && self.cancel.call_depth() == depth {
+                return statement.await;
+            }
+            if self.cancel.call_depth() == depth {
+                return Err(reason);
+            }
+            // The routine that is running ends by itself, unless a handler catches the error.
+            let mut is_woken = false;
+            let until_woken = poll_fn(|context| match Pin::new(&mut statement).poll(context) {
+                Poll::Ready(done) => Poll::Ready(Some(done)),
+                Poll::Pending if is_woken || self.cancel.call_depth() == depth => Poll::Ready(None),
+                Poll::Pending => {
+                    is_woken = true;
+                    Poll::Pending
+                }
+            });
+            if let Some(done) = until_woken.await {
+                return done;
+            }
         }
     }
 
@@ -74,7 +92,7 @@ pub fn start_clock(session: &mut Session) {
     session.memory.set_bytes_max(memory.unwrap_or(usize::MAX));
 }
 
-/// Marks the statement as running while its rows are sent, for the rest of its timeout.
+/// Marks the statement as running for the rest of its timeout, as while its rows are sent.
 pub fn mark_sending(session: &Session) -> RunningGuard {
     session.cancel.running_until(session.parts.ends_at)
 }

@@ -90,6 +90,8 @@ pub struct CancelHandle {
     /// The session stops because its JWT is no longer valid.
     is_expired: AtomicBool,
     committing: AtomicU32,
+    /// The number of running calls of routines.
+    calls: AtomicU32,
     times: Mutex<Times>,
     /// The session's memory, and its client.
     attached: OnceLock<(Arc<Pool>, Option<ClientSocket>)>,
@@ -142,6 +144,7 @@ impl CancelHandle {
             stopping: AtomicBool::new(false),
             is_expired: AtomicBool::new(false),
             committing: AtomicU32::new(0),
+            calls: AtomicU32::new(0),
             times: Mutex::default(),
             attached: OnceLock::new(),
             has_more: AtomicBool::new(false),
@@ -352,6 +355,17 @@ impl CancelHandle {
         Committing(Arc::clone(self))
     }
 
+    /// Called before a routine runs. It notices by itself that the statement has to end, and may catch
+    /// that error. So its callers do not drop it until the guard is gone.
+    pub fn call(self: &Arc<Self>) -> Calling {
+        self.calls.fetch_add(1, Ordering::AcqRel);
+        Calling(Arc::clone(self))
+    }
+
+    pub(crate) fn call_depth(&self) -> u32 {
+        self.calls.load(Ordering::Acquire)
+    }
+
     pub fn is_committing(&self) -> bool {
         self.committing.load(Ordering::Acquire) > 0
     }
@@ -387,6 +401,14 @@ impl Drop for RunningGuard {
             self.handle.cancelled.store(false, Ordering::Release);
         }
         self.handle.only_reads.store(false, Ordering::Relaxed);
+    }
+}
+
+pub struct Calling(Arc<CancelHandle>);
+
+impl Drop for Calling {
+    fn drop(&mut self) {
+        self.0.calls.fetch_sub(1, Ordering::AcqRel);
     }
 }
 

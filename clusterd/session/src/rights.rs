@@ -5,6 +5,7 @@ use crate::Attempt;
 use crate::adapter::Adapter;
 use crate::adapter::read_point::{ReadPoint, latest_state};
 use crate::context::Context;
+use crate::statement::prepared::Prepared;
 use crate::transaction::Transaction;
 use catalog::grants::Privileges;
 use catalog::{Catalog, DEFAULT_ROLE, Subject};
@@ -162,6 +163,20 @@ pub fn admission(
         reads,
         has_own_catalog,
         rights: rights_version(point.state.catalog(), has_own_catalog),
+    })
+}
+
+/// As [`admission`], for the rows of a statement that has run.
+pub fn admission_of(
+    context: &Context,
+    txn: &Transaction,
+    statement: &Prepared,
+    point: &ReadPoint,
+) -> Result<Admission> {
+    Ok(Admission {
+        needs: statement.needs.clone(),
+        policies: statement.policies.clone(),
+        ..admission(context, txn, BTreeSet::new(), point)?
     })
 }
 

@@ -13,6 +13,14 @@ pub struct RunningStatement {
 }
 
 impl RunningStatement {
+    /// For a statement of a routine, whose attempts are those of its caller.
+    pub(crate) fn for_nested(&self) -> RunningStatement {
+        RunningStatement {
+            has_run_effects: false,
+            ..*self
+        }
+    }
+
     /// Whether an earlier attempt was discarded.
     pub fn is_retry(&self) -> bool {
         self.retries > 0

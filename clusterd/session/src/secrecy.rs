@@ -20,7 +20,7 @@ pub(crate) fn shown(text: &str) -> &str {
 }
 
 /// The same for a statement that its own session looks at: a column may be called `password`.
-pub(crate) fn stored(text: &str) -> &str {
+pub fn stored(text: &str) -> &str {
     match defined(text, &ROLES).or_else(|| defined(text, &["secret"])) {
         Some(_) => shown(text),
         None => text,

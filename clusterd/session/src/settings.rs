@@ -2,6 +2,7 @@
 
 mod jwt;
 mod missing;
+pub mod routine;
 mod value;
 
 use crate::adapter::notification_hub::NotificationHub;
@@ -191,7 +192,10 @@ static ACCEPTED: &[SettingDef] = &[
     accepted("random_page_cost", "4"),
     accepted("recursive_worktable_factor", "10"),
     accepted("seq_page_cost", "1"),
-    accepted("session_replication_role", "origin"),
+    SettingDef {
+        help: "With `replica`, ordinary triggers do not fire. Only a superuser's value has an effect.",
+        ..accepted("session_replication_role", "origin")
+    },
     accepted("synchronous_commit", "on"),
     accepted("temp_buffers", "8MB"),
     accepted("temp_tablespaces", ""),
@@ -696,6 +700,8 @@ pub struct Settings {
     saved: Option<Arc<Values>>,
     /// Incremented by each change, to invalidate caches.
     generation: u64,
+    /// The result of `pg_trigger_depth()`.
+    trigger_depth: u32,
     /// The port to which the client has connected.
     port: Option<u16>,
     /// The result of `pg_postmaster_start_time()`.
@@ -822,6 +828,7 @@ impl Settings {
             local: Arc::default(),
             saved: None,
             generation: 0,
+            trigger_depth: 0,
             port: None,
             node_started_at: PgTimestamp(0),
             notification_hub: None,
@@ -843,10 +850,7 @@ impl Settings {
         self.generation += 1;
         let reported = SETTINGS.iter().filter(|def| def.reported);
         self.hot = CachedSettings {
-            role: match self.known("role") {
-                "none" => self.known("session_authorization").into(),
-                role => role.into(),
-            },
+            role: self.definer().unwrap_or(self.session_acts_as()).into(),
             reported: reported
                 .map(|def| (display_name(def.name), self.value(def).to_owned()))
                 .collect(),
@@ -971,7 +975,8 @@ impl Settings {
 
     pub fn reset_all(&mut self) {
         // The current transaction keeps its modes, as in PostgreSQL.
-        Arc::make_mut(&mut self.local).retain(|name, _| is_transaction_mode(name));
+        Arc::make_mut(&mut self.local)
+            .retain(|name, _| is_transaction_mode(name) || name == routine::DEFINER);
         let before = std::mem::replace(&mut self.current, Arc::new(self.base.clone()));
         self.keep_custom(&before);
         self.changed();
@@ -1079,6 +1084,7 @@ impl Settings {
                 && !["clusterd.isolation", "clusterd.claims"].contains(&def.name)
         });
         kept.for_each(|def| self.value(def).hash(hasher));
+        (self.definer(), self.is_replica()).hash(hasher);
     }
 
     /// (name, value) of the settings that clients are told about.
@@ -1087,6 +1093,14 @@ impl Settings {
     }
 
     /// The role that SET ROLE has named, or else that of the session.
+    pub fn session_acts_as(&self) -> &str {
+        match self.known("role") {
+            "none" => self.known("session_authorization"),
+            role => role,
+        }
+    }
+
+    /// The same, unless a routine is running as its owner.
     pub fn role(&self) -> &str {
         &self.hot.role
     }
@@ -1250,6 +1264,7 @@ impl Settings {
 impl planner::Settings for Settings {
     fn get(&self, name: &str) -> Option<String> {
         match name {
+            "pg_trigger_depth" => Some(self.trigger_depth.to_string()),
             "port" => self.port.map(|port| port.to_string()),
             "pg_postmaster_start_time" => Some(self.node_started_at.0.to_string()),
             "pg_listening_channels" => {
@@ -1262,6 +1277,10 @@ impl planner::Settings for Settings {
             }
             _ => Settings::get(self, name).map(str::to_owned),
         }
+    }
+
+    fn check(&self, name: &str, value: &str) -> Result<()> {
+        Settings::check(self, name, value).map(drop)
     }
 
     fn similar(&self, name: &str) -> Option<String> {

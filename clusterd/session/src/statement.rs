@@ -1,6 +1,7 @@
 //! A session's statements: their plans, parameters and results.
 
 pub mod access;
+pub mod calls;
 pub mod compiled;
 pub(crate) mod control;
 pub mod copy;

@@ -13,6 +13,7 @@ mod writes;
 pub mod claims;
 pub mod copied_keys;
 pub mod delete_positions;
+pub mod events;
 pub mod failure;
 pub mod history;
 pub mod notifications;
@@ -25,6 +26,7 @@ pub mod savepoint;
 pub mod sequences;
 
 use crate::adapter::read_point::ReadPoint;
+use events::DeferredEvents;
 
 use notifications::{Listening, Notifications};
 use reads::{Read, ReadSet};
@@ -56,6 +58,7 @@ pub struct Transaction {
     notifications: Notifications,
     /// LISTEN and UNLISTEN statements, in order.
     listening: Vec<Listening>,
+    deferred_events: DeferredEvents,
     savepoints: Savepoints,
     current: CurrentStatement,
 }
@@ -72,6 +75,7 @@ impl Transaction {
             sequences: OwnSequences::default(),
             notifications: Notifications::default(),
             listening: vec![],
+            deferred_events: DeferredEvents::default(),
             savepoints: Savepoints::default(),
             current: CurrentStatement::default(),
         }
@@ -230,6 +234,14 @@ impl Transaction {
     /// Removes all reads, for a transaction that only sends notifications.
     pub fn forget_reads(&mut self) {
         self.reads = ReadSet::default();
+    }
+
+    pub fn deferred_events(&self) -> &DeferredEvents {
+        &self.deferred_events
+    }
+
+    pub fn deferred_events_mut(&mut self) -> &mut DeferredEvents {
+        &mut self.deferred_events
     }
 
     pub fn savepoints(&self) -> &Savepoints {

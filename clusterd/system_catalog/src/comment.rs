@@ -71,6 +71,7 @@ pub(super) fn descriptions<'a>(ctx: &BuiltinCtx<'a>) -> impl Iterator<Item = Des
             Subject::Database(id) => ("pg_database", database_oid(*id), 0),
             Subject::Role(id) => ("pg_authid", oid(id.0), 0),
             Subject::Cluster(id) => ("mz_clusters", oid(id.0), 0),
+            Subject::Trigger(id) => ("pg_trigger", oid(id.0), 0),
             Subject::Policy(id) => ("pg_policy", oid(id.0), 0),
             Subject::Function(id) => ("pg_proc", oid(id.0), 0),
             Subject::Type(id) => ("pg_type", oid(id.0), 0),

@@ -102,6 +102,7 @@ fn without_outer(sql: &str) -> &str {
 }
 
 pub(super) fn pg_constraint(ctx: &BuiltinCtx<'_>, table: &mut Table) {
+    super::trigger::pg_constraint(ctx, table);
     let (indexes, arena) = (ctx.indexes(), RowArena::new());
     for index in &indexes {
         let Some(constraint) = index.constraint() else {
@@ -205,6 +206,7 @@ fn dependencies(ctx: &BuiltinCtx<'_>) -> Vec<Dependency> {
     found.extend(super::user_type::dependencies(ctx));
     found.extend(super::user_function::dependencies(ctx, &defaults));
     found.extend(super::policy::dependencies(ctx));
+    found.extend(super::trigger::dependencies(ctx));
     found.extend(super::extension::members());
     found
 }

@@ -244,7 +244,7 @@ pub(super) fn constraint_column_usage(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     }
 }
 
-/// How many CHECK constraints a relation has, and whether foreign keys concern it.
+/// How many CHECK constraints a relation has, and whether PostgreSQL would give it triggers.
 pub(super) fn rule_counts(ctx: &BuiltinCtx<'_>, object: &Object<'_>) -> (i16, bool) {
     let Kind::Item(item) = object.kind else {
         return (0, false);
@@ -253,6 +253,7 @@ pub(super) fn rule_counts(ctx: &BuiltinCtx<'_>, object: &Object<'_>) -> (i16, bo
     let checks = ctx.catalog.rules.of(item.id).iter();
     let checks = checks.filter(|rule| matches!(rule, catalog::rules::Rule::Check(_)));
     let linked = rules.foreign_keys(item.id).next().is_some()
-        || rules.references_to(item.id).next().is_some();
+        || rules.references_to(item.id).next().is_some()
+        || !ctx.catalog.triggers_of(item.id).is_empty();
     (i16::try_from(checks.count()).unwrap_or(i16::MAX), linked)
 }

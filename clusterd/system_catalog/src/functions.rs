@@ -482,6 +482,13 @@ impl CatalogFns for CatalogFunctions {
         user_type::constraint_definition(&ctx, constraint, pretty)
     }
 
+    fn trigger_definition(&self, trigger: u32, pretty: bool) -> Option<String> {
+        let ctx = self.ctx();
+        let found = crate::trigger::listed(&ctx).find(|of| of.trigger.id.oid() == trigger)?;
+        let is_visible = self.is_visible(Visible::Relation, found.table.id.oid()) == Some(true);
+        Some(found.definition(&ctx, pretty, !pretty || !is_visible))
+    }
+
     fn view_definition(&self, view: u32) -> Option<String> {
         match self.object(view)?.kind {
             Kind::Item(item) => sql_text::view_definition(item),

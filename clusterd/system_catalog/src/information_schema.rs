@@ -5,6 +5,7 @@ use super::sql_text::view_definition;
 use super::table::{Table, yes_or_no};
 use super::{BuiltinCtx, acl, constraint_views, usage};
 use catalog::access::predefined_roles;
+use catalog::triggers::Event;
 use catalog::{Identity, Item, Subject, is_dropped};
 use planner::statement::dml::writable::WritableRelations;
 use repr::{Datum, NumericTypmod, SqlType};
@@ -17,6 +18,8 @@ pub(super) fn fill(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) {
         "columns" => columns(ctx, table),
         "schemata" => schemata(ctx, table),
         "views" => views(ctx, table),
+        "triggers" => super::trigger::triggers(ctx, table),
+        "triggered_update_columns" => super::trigger::triggered_update_columns(ctx, table),
         "sequences" => super::sequence::information_schema(ctx, table),
         "domains" => super::user_type::standard_domains(ctx, table),
         "domain_constraints" => super::user_type::standard_constraints(ctx, table),
@@ -125,6 +128,7 @@ fn views(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     for (object, item) in views.filter(|(o, _)| may_know(ctx, o)) {
         let definition = view_definition(item).filter(|_| is_owner(ctx, item));
         let writable = yes_or_no(is_writable(ctx, &object, &mut known));
+        let by_trigger = |event| yes_or_no(ctx.catalog.has_instead_of(item.id, event));
         table.add(&[
             ("table_catalog", Datum::String(ctx.database)),
             ("table_schema", Datum::String(object.schema_name)),
@@ -136,9 +140,9 @@ fn views(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             ("check_option", Datum::String("NONE")),
             ("is_updatable", writable),
             ("is_insertable_into", writable),
-            ("is_trigger_updatable", yes_or_no(false)),
-            ("is_trigger_deletable", yes_or_no(false)),
-            ("is_trigger_insertable_into", yes_or_no(false)),
+            ("is_trigger_updatable", by_trigger(Event::Update)),
+            ("is_trigger_deletable", by_trigger(Event::Delete)),
+            ("is_trigger_insertable_into", by_trigger(Event::Insert)),
         ]);
     }
 }

@@ -38,6 +38,7 @@ pub mod size;
 mod sql_text;
 pub mod table;
 mod terraform;
+mod trigger;
 mod type_info;
 mod usage;
 mod user_function;
@@ -140,6 +141,7 @@ fn pg_catalog(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) {
             user_type::pg_constraint(ctx, table);
         }
         "pg_depend" => constraint::pg_depend(ctx, table),
+        "pg_trigger" => trigger::pg_trigger(ctx, table),
         "pg_policy" => policy::pg_policy(ctx, table),
         "pg_policies" => policy::pg_policies(ctx, table),
         "pg_tables" => class_view::pg_tables(ctx, table),

@@ -172,6 +172,7 @@ fn id_and_type(ctx: &BuiltinCtx<'_>, subject: Subject) -> Option<(String, &'stat
         Subject::Cluster(id) => Some((id.0.to_string(), "cluster")),
         Subject::Constraint(_)
         | Subject::Policy(_)
+        | Subject::Trigger(_)
         | Subject::Type(_)
         | Subject::Function(_)
         | Subject::System => None,

@@ -13,10 +13,14 @@ use repr::{Datum, SqlType};
 /// above.
 pub(super) const FIRST: u32 = 1 << 30;
 
+pub(super) const TRIGGER: u32 = 2279;
+pub(super) const REFCURSOR: u32 = 1790;
+
 /// Name, OID, length, alignment.
-const PSEUDO: [(&str, u32, i16, &str); 6] = [
+const PSEUDO: [(&str, u32, i16, &str); 7] = [
+    ("refcursor", REFCURSOR, -1, "i"),
     ("cstring", 2275, -2, "c"),
-    ("trigger", 2279, 4, "i"),
+    ("trigger", TRIGGER, 4, "i"),
     ("language_handler", 2280, 4, "i"),
     ("internal", 2281, 8, "d"),
     ("event_trigger", 3838, 4, "i"),

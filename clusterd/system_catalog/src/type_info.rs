@@ -4,6 +4,7 @@
 use super::object::SYSTEM_OWNER;
 use super::table::Table;
 use super::user_type::ENUM_CLASS;
+use catalog::functions::Language;
 use planner::builtin::schema_oid;
 use planner::builtin::types::{ARRAY_SUBSCRIPT, JSONB_SUBSCRIPT, operator_classes, storage};
 use planner::session::{MZ_CATALOG, PG_CATALOG};
@@ -306,13 +307,25 @@ pub(super) fn pg_am(table: &mut Table) {
     }
 }
 
+pub(super) fn language_oid(language: Language) -> u32 {
+    match language {
+        Language::Sql => 14,
+        Language::Plpgsql => 13_004,
+    }
+}
+
 pub(super) fn pg_language(table: &mut Table) {
-    for (oid, name, trusted) in [(12, "internal", false), (13, "c", false), (14, "sql", true)] {
+    let of_users = [Language::Sql, Language::Plpgsql].map(|of| (language_oid(of), of.name(), true));
+    for (oid, name, trusted) in [(12, "internal", false), (13, "c", false)]
+        .into_iter()
+        .chain(of_users)
+    {
         table.add(&[
             ("oid", Datum::Oid(oid)),
             ("lanname", Datum::String(name)),
             ("lanowner", Datum::Oid(SYSTEM_OWNER)),
             ("lanpltrusted", Datum::Bool(trusted)),
+            ("lanispl", Datum::Bool(name == Language::Plpgsql.name())),
         ]);
     }
 }

@@ -5,9 +5,10 @@ use super::constraint::Dependency;
 use super::information_schema::data_type;
 use super::object::oid;
 use super::table::{Table, array, attribute_number, vector, yes_or_no};
+use super::type_info::language_oid;
 use super::{BuiltinCtx, acl, row_type};
 use catalog::functions::{
-    BodyForm, Mode, Parallel, Parameter, RETURN_PREFIX, TypeRef, UserFunction, Volatility,
+    BodyForm, Language, Mode, Parallel, Parameter, RETURN_PREFIX, TypeRef, UserFunction, Volatility,
 };
 use catalog::{Catalog, Schema, Subject};
 use planner::builtin::functions::by_name;
@@ -16,8 +17,6 @@ use planner::statement::ddl::function::Affected;
 use planner::statement::ddl::function::callers::{Caller, callers};
 use repr::{Datum, GlobalId, RowArena, SqlType};
 use syntax::name::quote;
-
-const LANGUAGE_SQL: u32 = 14;
 
 impl<'a> BuiltinCtx<'a> {
     /// The functions in the database, with their schemas.
@@ -49,6 +48,8 @@ impl<'a> BuiltinCtx<'a> {
 pub(super) fn type_oid(catalog: &Catalog, ty: &TypeRef) -> u32 {
     match ty {
         TypeRef::Row(id) => row_type::FIRST.saturating_add(id.oid()),
+        TypeRef::Trigger => row_type::TRIGGER,
+        TypeRef::Cursor => row_type::REFCURSOR,
         other => super::user_type::oid_of(&current_type(catalog, other)),
     }
 }
@@ -111,11 +112,15 @@ pub(super) fn pg_proc(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             ("proname", Datum::String(&function.name)),
             ("pronamespace", Datum::Oid(oid(schema.id.0))),
             ("proowner", Datum::Oid(oid(function.owner.0))),
-            ("prolang", Datum::Oid(LANGUAGE_SQL)),
+            ("prolang", Datum::Oid(language_oid(function.language))),
             ("procost", Datum::Float32(options.cost.unwrap_or(100.0))),
             ("prorows", Datum::Float32(options.rows.unwrap_or(rows))),
             ("provariadic", Datum::Oid(variadic.unwrap_or(0))),
-            ("prokind", Datum::String("f")),
+            (
+                "prokind",
+                Datum::String(if function.is_procedure() { "p" } else { "f" }),
+            ),
+            ("prosecdef", Datum::Bool(options.is_definer)),
             ("proleakproof", Datum::Bool(options.is_leakproof)),
             ("proisstrict", Datum::Bool(options.is_strict)),
             ("proretset", Datum::Bool(function.returns_set)),
@@ -159,10 +164,19 @@ pub(super) fn pg_proc(ctx: &BuiltinCtx<'_>, table: &mut Table) {
                 array(all().map(|p| Datum::String(&p.name)), &arena),
             ));
         }
-        if let Some(path) = &options.search_path {
-            let path: Vec<String> = path.iter().map(|schema| quote(schema)).collect();
-            let setting = text(Some(format!("search_path={}", path.join(", "))));
-            row.push(("proconfig", array([setting], &arena)));
+        let path = (options.search_path.iter()).map(|path| {
+            format!(
+                "search_path={}",
+                Vec::from_iter(path.iter().map(|of| quote(of))).join(", ")
+            )
+        });
+        let others = options
+            .settings
+            .iter()
+            .map(|(name, value)| format!("{name}={value}"));
+        let settings = Vec::from_iter(path.chain(others).map(|setting| text(Some(setting))));
+        if !settings.is_empty() {
+            row.push(("proconfig", array(settings, &arena)));
         }
         table.add(&row);
     }
@@ -260,6 +274,14 @@ impl<'a> TypeNames<'a> {
                 is_array: false,
             } => catalog.types.get(*id).map(|ty| (ty.schema, &ty.name)),
             TypeRef::Row(id) => catalog.item(*id).map(|item| (item.schema, &item.name)),
+            TypeRef::Trigger | TypeRef::Cursor => {
+                let name = row_type::pseudo_name(type_oid(catalog, ty)).unwrap_or_default();
+                return TypeNames {
+                    data_type: name.to_owned(),
+                    schema: planner::session::PG_CATALOG,
+                    name: name.to_owned(),
+                };
+            }
             TypeRef::User { .. } | TypeRef::Builtin(_) | TypeRef::Record => None,
         };
         if let Some((schema, name)) = declared
@@ -283,6 +305,14 @@ impl<'a> TypeNames<'a> {
 pub(super) fn routines(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     for (schema, function) in known_functions(ctx) {
         let (ty, options) = (TypeNames::of(ctx, &function.returns), &function.options);
+        let of_function = |value| {
+            if function.is_procedure() {
+                Datum::Null
+            } else {
+                value
+            }
+        };
+        let is_sql = function.language == Language::Sql;
         table.add(&[
             ("specific_catalog", Datum::String(ctx.database)),
             ("specific_schema", Datum::String(&schema.name)),
@@ -290,12 +320,18 @@ pub(super) fn routines(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             ("routine_catalog", Datum::String(ctx.database)),
             ("routine_schema", Datum::String(&schema.name)),
             ("routine_name", Datum::String(&function.name)),
-            ("routine_type", Datum::String("FUNCTION")),
-            ("data_type", Datum::String(&ty.data_type)),
-            ("type_udt_catalog", Datum::String(ctx.database)),
-            ("type_udt_schema", Datum::String(ty.schema)),
-            ("type_udt_name", Datum::String(&ty.name)),
-            ("routine_body", Datum::String("SQL")),
+            (
+                "routine_type",
+                Datum::String(&function.kind.name().to_uppercase()),
+            ),
+            ("data_type", of_function(Datum::String(&ty.data_type))),
+            ("type_udt_catalog", of_function(Datum::String(ctx.database))),
+            ("type_udt_schema", of_function(Datum::String(ty.schema))),
+            ("type_udt_name", of_function(Datum::String(&ty.name))),
+            (
+                "routine_body",
+                Datum::String(if is_sql { "SQL" } else { "EXTERNAL" }),
+            ),
             (
                 "routine_definition",
                 if is_owner(ctx, function) {
@@ -304,13 +340,23 @@ pub(super) fn routines(ctx: &BuiltinCtx<'_>, table: &mut Table) {
                     Datum::Null
                 },
             ),
-            ("external_language", Datum::String("SQL")),
+            (
+                "external_language",
+                Datum::String(&function.language.name().to_uppercase()),
+            ),
             (
                 "is_deterministic",
                 yes_or_no(options.volatility == Volatility::Immutable),
             ),
-            ("is_null_call", yes_or_no(options.is_strict)),
-            ("security_type", Datum::String("INVOKER")),
+            ("is_null_call", of_function(yes_or_no(options.is_strict))),
+            (
+                "security_type",
+                Datum::String(if options.is_definer {
+                    "DEFINER"
+                } else {
+                    "INVOKER"
+                }),
+            ),
         ]);
     }
 }

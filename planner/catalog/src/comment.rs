@@ -28,6 +28,8 @@ pub enum Subject {
     Function(GlobalId),
     /// From feature level 3 on.
     Policy(GlobalId),
+    /// From feature level 4 on.
+    Trigger(GlobalId),
 }
 
 impl Catalog {
@@ -49,6 +51,7 @@ impl Catalog {
             Subject::Type(id) => self.types.get(*id).is_some(),
             Subject::Function(id) => self.functions.get(*id).is_some(),
             Subject::Policy(id) => self.policy(*id).is_some(),
+            Subject::Trigger(id) => self.trigger(*id).is_some(),
             Subject::System => true,
             Subject::External(id) => self.externals.get(*id).is_some(),
         }

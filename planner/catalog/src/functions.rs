@@ -1,7 +1,10 @@
-//! Functions that users have written in SQL.
+//! The functions and procedures of users.
 //!
-//! Functions are not items: several can have one name, and no plan refers to one, because the
-//! planner puts the body in place of each call. They exist from feature level 2 on.
+//! They are not items: several can have one name, and no stored plan refers to one, because the
+//! planner puts the body in place of each call. Functions that are one query in SQL exist from
+//! feature level 2 on, the others from level 4 on.
+
+mod stored;
 
 use imbl::{OrdMap, OrdSet};
 use repr::{GlobalId, RoleId, SchemaId, SqlType};
@@ -10,6 +13,7 @@ use std::sync::Arc;
 
 /// A function in a schema. Its id is its OID.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(from = "stored::Function", into = "stored::Function")]
 pub struct UserFunction {
     pub id: GlobalId,
     pub schema: SchemaId,
@@ -20,6 +24,24 @@ pub struct UserFunction {
     pub returns_set: bool,
     pub body: Body,
     pub options: Options,
+    pub kind: RoutineKind,
+    pub language: Language,
+}
+
+/// Append only.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub enum RoutineKind {
+    #[default]
+    Function,
+    Procedure,
+}
+
+/// Append only.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Language {
+    #[default]
+    Sql,
+    Plpgsql,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -54,12 +76,16 @@ pub enum TypeRef {
     Row(GlobalId),
     /// A row of the output parameters. Without any, of the body's columns.
     Record,
+    /// The result of a function that only triggers call.
+    Trigger,
+    /// `refcursor`. Its values are of type text.
+    Cursor,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Body {
     pub form: BodyForm,
-    /// A query: as it was written in a string, otherwise canonical.
+    /// As it was written in a string, otherwise canonical.
     pub sql: String,
 }
 
@@ -76,8 +102,8 @@ pub enum BodyForm {
 /// Makes a query of the expression of RETURN.
 pub const RETURN_PREFIX: &str = "SELECT ";
 
-/// Only `is_strict` and `search_path` change what a call means. The others are kept for dumps.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+/// `parallel`, `is_leakproof`, `cost` and `rows` are only kept for dumps.
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Options {
     pub is_strict: bool,
     pub search_path: Option<Vec<String>>,
@@ -86,6 +112,10 @@ pub struct Options {
     pub is_leakproof: bool,
     pub cost: Option<f32>,
     pub rows: Option<f32>,
+    /// SECURITY DEFINER: the body runs as the owner.
+    pub is_definer: bool,
+    /// The names and values of the SET clauses for other settings than `search_path`.
+    pub settings: Vec<(String, String)>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,7 +149,7 @@ impl TypeRef {
     pub fn object(&self) -> Option<GlobalId> {
         match self {
             TypeRef::User { id, .. } | TypeRef::Row(id) => Some(*id),
-            TypeRef::Builtin(_) | TypeRef::Record => None,
+            TypeRef::Builtin(_) | TypeRef::Record | TypeRef::Trigger | TypeRef::Cursor => None,
         }
     }
 
@@ -131,9 +161,46 @@ impl TypeRef {
     }
 }
 
+impl RoutineKind {
+    pub fn name(&self) -> &'static str {
+        match self {
+            RoutineKind::Function => "function",
+            RoutineKind::Procedure => "procedure",
+        }
+    }
+}
+
+impl Language {
+    pub fn name(self) -> &'static str {
+        match self {
+            Language::Sql => "sql",
+            Language::Plpgsql => "plpgsql",
+        }
+    }
+}
+
 impl UserFunction {
+    pub fn is_procedure(&self) -> bool {
+        self.kind == RoutineKind::Procedure
+    }
+
+    /// Whether the definition has nothing that only feature level 4 can store.
+    pub fn is_of_level_2(&self) -> bool {
+        let is_new = |ty: &TypeRef| matches!(ty, TypeRef::Trigger | TypeRef::Cursor);
+        (&self.kind, self.language) == (&RoutineKind::Function, Language::Sql)
+            && !self.options.is_definer
+            && self.options.settings.is_empty()
+            && !self.types().any(is_new)
+    }
+
     pub fn inputs(&self) -> impl Iterator<Item = &Parameter> {
         self.parameters.iter().filter(|p| p.mode.is_input())
+    }
+
+    /// The parameters for which a call has arguments. CALL also has some for the outputs.
+    pub fn called_with(&self) -> impl Iterator<Item = &Parameter> {
+        let all = self.parameters.iter();
+        all.filter(|p| p.mode.is_input() || self.is_procedure())
     }
 
     pub fn outputs(&self) -> impl Iterator<Item = &Parameter> {

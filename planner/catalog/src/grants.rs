@@ -355,7 +355,10 @@ impl Catalog {
             Subject::Type(id) => Some(self.types.get(*id)?.owner),
             Subject::Function(id) => Some(self.functions.get(*id)?.owner),
             Subject::External(id) => Some(self.externals.get(*id)?.owner),
-            Subject::Role(_) | Subject::Constraint(_) | Subject::Policy(_) => None,
+            Subject::Role(_)
+            | Subject::Constraint(_)
+            | Subject::Policy(_)
+            | Subject::Trigger(_) => None,
             Subject::Database(_) | Subject::Cluster(_) | Subject::System => {
                 Some(*self.grants.owners.get(on).unwrap_or(&DEFAULT_ROLE))
             }
@@ -384,7 +387,8 @@ impl Catalog {
             Subject::Column { .. }
             | Subject::Role(_)
             | Subject::Constraint(_)
-            | Subject::Policy(_) => Privileges::NONE,
+            | Subject::Policy(_)
+            | Subject::Trigger(_) => Privileges::NONE,
         }
     }
 
@@ -403,6 +407,7 @@ impl Catalog {
             | Subject::Column { .. }
             | Subject::Constraint(_)
             | Subject::Policy(_)
+            | Subject::Trigger(_)
             | Subject::Schema(_)
             | Subject::Role(_)
             | Subject::Cluster(_)
@@ -489,6 +494,7 @@ impl Catalog {
             Subject::Column { .. }
             | Subject::Constraint(_)
             | Subject::Policy(_)
+            | Subject::Trigger(_)
             | Subject::Database(_)
             | Subject::Role(_)
             | Subject::Cluster(_)
@@ -529,6 +535,7 @@ impl Catalog {
             Subject::External(id) => self.externals.get(*id)?.schema,
             Subject::Constraint(_)
             | Subject::Policy(_)
+            | Subject::Trigger(_)
             | Subject::Role(_)
             | Subject::Cluster(_)
             | Subject::System => {

@@ -38,6 +38,7 @@ pub mod size;
 pub mod source;
 pub mod temporary;
 pub mod topic;
+pub mod triggers;
 pub mod types;
 pub mod webhook;
 

@@ -5,6 +5,7 @@
 //! backups and DROP need no change.
 
 use crate::security::RelationSecurity;
+use crate::triggers::Trigger;
 use imbl::OrdMap;
 use repr::{GlobalId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -24,6 +25,7 @@ pub struct ItemProperties {
     pub is_narrow: bool,
     /// TIMESTAMP INTERVAL: for how long a fast source gathers rows for one commit.
     pub timestamp_interval_us: Option<u64>,
+    pub triggers: Vec<Arc<Trigger>>,
 }
 
 /// How much history an item keeps: see `state::State::retained_from`.
@@ -47,6 +49,7 @@ static DEFAULTS: ItemProperties = ItemProperties {
     security: None,
     is_narrow: false,
     timestamp_interval_us: None,
+    triggers: vec![],
 };
 
 impl Properties {
@@ -106,6 +109,7 @@ enum StoredProperty {
     Security(Arc<RelationSecurity>),
     Narrow,
     TimestampInterval(u64),
+    Triggers(Vec<Arc<Trigger>>),
 }
 
 impl From<ItemProperties> for Vec<StoredProperty> {
@@ -115,12 +119,14 @@ impl From<ItemProperties> for Vec<StoredProperty> {
             security,
             is_narrow,
             timestamp_interval_us,
+            triggers,
         } = properties;
         let list = [
             retention.map(StoredProperty::Retention),
             security.map(StoredProperty::Security),
             is_narrow.then_some(StoredProperty::Narrow),
             timestamp_interval_us.map(StoredProperty::TimestampInterval),
+            (!triggers.is_empty()).then_some(StoredProperty::Triggers(triggers)),
         ];
         list.into_iter().flatten().collect()
     }
@@ -133,6 +139,7 @@ impl From<Vec<StoredProperty>> for ItemProperties {
             match property {
                 StoredProperty::Retention(retention) => properties.retention = Some(retention),
                 StoredProperty::Security(security) => properties.security = Some(security),
+                StoredProperty::Triggers(triggers) => properties.triggers = triggers,
                 StoredProperty::Narrow => properties.is_narrow = true,
                 StoredProperty::TimestampInterval(us) => {
                     properties.timestamp_interval_us = Some(us)

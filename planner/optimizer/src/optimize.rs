@@ -29,8 +29,8 @@ pub use explain::{Notes, explain_annotated, explain_optimized, explain_physical}
 pub use inputs::{IndexLookup, QueryInput, QueryInputs};
 pub use known_plan_bugs::mistake_of;
 pub use select::{
-    Execution, SelectExec, SelectOptions, SelectPath, looks_into_catalog, optimize_interpreted,
-    optimize_select, row_by_row, select_size,
+    Execution, SelectExec, SelectOptions, SelectPath, calls_routine, looks_into_catalog,
+    optimize_interpreted, optimize_select, row_by_row, select_size,
 };
 pub use shared_indexes::{SharedIndex, shared_indexes};
 

@@ -87,7 +87,7 @@ fn step(expr: &mut ScalarExpr, columns: &[ColumnType]) {
                 coalesce(func, std::mem::take(args), ty.clone(), columns)
             } else if args.iter().all(|a| matches!(a, ScalarExpr::Literal(..)))
                 && !func.session_dependent()
-                && !func.is_operand()
+                && func.folds()
             {
                 evaluate(expr, columns)
             } else if func.def().propagates_nulls()

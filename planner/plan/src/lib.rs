@@ -29,6 +29,7 @@ pub mod mfp;
 pub mod mir;
 pub mod numbering;
 pub mod outdated;
+pub mod routine;
 pub mod scalar;
 pub mod stack;
 pub mod table_func;

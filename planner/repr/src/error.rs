@@ -79,6 +79,12 @@ pub enum Cause {
     WindowInAggregate,
     /// A query has handled more rows than its attempt may, and can run again with a larger limit.
     OutOfWork,
+    /// A user's code has raised the error, so its SQLSTATE says nothing about the server.
+    Raised,
+    /// The session has not computed the result of a routine's call yet.
+    Unanswered,
+    /// Another transaction has changed this table.
+    Conflict(crate::ShardId),
 }
 
 /// The names that an error about a constraint gives.
@@ -208,6 +214,15 @@ impl SqlError {
     pub fn with_context(mut self, context: impl fmt::Display) -> SqlError {
         self.context = Some(without_nul(context.to_string()));
         self
+    }
+
+    /// Adds a line to CONTEXT, for a caller of the code that has failed.
+    #[must_use]
+    pub fn within(self, caller: impl fmt::Display) -> SqlError {
+        match self.context.clone() {
+            Some(inner) => self.with_context(format_args!("{inner}\n{caller}")),
+            None => self.with_context(caller),
+        }
     }
 
     /// Names the violated constraint.

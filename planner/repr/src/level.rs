@@ -41,7 +41,7 @@ impl Level {
     pub const NEWEST: Level = Level(4);
 
     /// The last level that added a function, an operator of plans, a type or a kind of value.
-    pub const NEWEST_EXPRESSIONS: Level = Level(3);
+    pub const NEWEST_EXPRESSIONS: Level = Level(4);
 
     /// Whether an environment at this level may use the feature.
     #[inline]

@@ -573,6 +573,9 @@ pg_function_is_visible(oid) bool pg_function_is_visible
 pg_collation_is_visible(oid) bool pg_collation_is_visible
 pg_operator_is_visible(oid) bool pg_operator_is_visible
 : Whether `search_path` finds the object by its name alone.
+pg_get_triggerdef(oid) text trigger_definition
+pg_get_triggerdef(oid,bool) text trigger_definition
+: The CREATE statement of a trigger.
 pg_get_indexdef(oid) text pg_get_indexdef
 pg_get_indexdef(oid,int4,bool) text pg_get_indexdef_ext
 pg_get_constraintdef(oid) text pg_get_constraintdef
@@ -719,8 +722,6 @@ has_foreign_data_wrapper_privilege(name,oid,text) bool has_privilege
 has_foreign_data_wrapper_privilege(oid,text,text) bool has_privilege
 has_foreign_data_wrapper_privilege(oid,oid,text) bool has_privilege
 : True: such objects have no privileges.
-pg_get_triggerdef(oid) text no_such_object
-pg_get_triggerdef(oid,bool) text no_such_object
 pg_get_partkeydef(oid) text no_such_object
 pg_get_partition_constraintdef(oid) text no_such_object
 pg_get_statisticsobjdef(oid) text no_such_object
@@ -764,6 +765,8 @@ random() float8 drandom
 gen_random_uuid() uuid gen_random_uuid
 uuid_generate_v4() uuid uuid_generate_v4
 : A random UUID.
+gen_random_bytes(int4) bytea gen_random_bytes
+: Up to 1,024 random bytes that are fit for secrets. From pgcrypto.
 gen_salt(text) text pg_gen_salt
 gen_salt(text,int4) text pg_gen_salt_rounds
 : A random salt for `crypt`: `bf` (bcrypt) with a cost, by default 6, or `md5`. From pgcrypto.
@@ -783,6 +786,8 @@ pg_backend_pid() int4 pg_backend_pid
 : The number of the session.
 inet_server_port() int4 inet_server_port
 : The port to which the client is connected.
+pg_trigger_depth() int4 pg_trigger_depth
+: The number of triggers that are running inside each other.
 pg_postmaster_start_time() timestamptz pg_postmaster_start_time
 pg_conf_load_time() timestamptz pg_conf_load_time
 : When this node started.

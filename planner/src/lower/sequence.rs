@@ -16,6 +16,12 @@ pub(super) fn session_number(func: Func, args: &[HirScalar]) -> Result<ScalarExp
         ("advisory_lock_int8" | "advisory_lock_int4", Some(Some(Datum::String(name)))) => {
             return Err(misplaced(name));
         }
+        ("call_routine", _) => {
+            return Err(SqlError::unsupported(
+                "a volatile function in this place",
+                "If it neither writes nor draws random values, declare it STABLE.",
+            ));
+        }
         (name, _) => {
             let name = name.trim_end_matches("_oid").trim_end_matches('3');
             return Err(misplaced(name));

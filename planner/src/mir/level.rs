@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     /// Functions that the first release did not have.
-    const ABOVE_LEVEL_0: [&str; 88] = [
+    const ABOVE_LEVEL_0: [&str; 95] = [
         "advisory_lock_int4",
         "advisory_lock_int8",
         "all_texticlike",
@@ -218,6 +218,7 @@ mod tests {
         "byteaoverlay",
         "byteartrim",
         "bytes_ordered",
+        "call_routine",
         "cast_elements",
         "constant_time_eq",
         "currval_oid",
@@ -247,6 +248,7 @@ mod tests {
         "parameter_access",
         "parse_ident",
         "pg_advisory_unlock_all",
+        "gen_random_bytes",
         "pg_convert",
         "pg_crypt",
         "pg_digest",
@@ -258,7 +260,10 @@ mod tests {
         "pg_sequence_last_value",
         "pg_size_bytes",
         "pg_stat_statements_reset",
+        "read_routine",
         "regression",
+        "routine",
+        "routine_again",
         "salt_of_random",
         "set_config_by_name",
         "setval3_oid",
@@ -270,6 +275,7 @@ mod tests {
         "similar_to_escape",
         "text_format_array",
         "textsimilarsubstr",
+        "trigger_definition",
         "unaccent",
         "unaccent_dict",
         "unicode_is_normalized",
@@ -283,6 +289,7 @@ mod tests {
         "uuid_ns_oid",
         "uuid_ns_url",
         "uuid_ns_x500",
+        "variable",
         "uuid_of_random",
     ];
 

@@ -13,6 +13,7 @@ use crate::statement::ddl::types::TypePlan;
 use catalog::lock_mode::LockMode;
 use catalog::rules::{ForeignKey, Rule};
 use catalog::security::RelationSecurity;
+use catalog::triggers::Trigger;
 use catalog::{Database, Item, Schema, Subject};
 use plan::{Finishing, Mir, ScalarExpr};
 use repr::{ClusterId, DatabaseId, GlobalId, NodeId, Notice, RelationDesc, RoleId, SchemaId};
@@ -276,6 +277,8 @@ pub struct DropPlan {
     pub roles: Vec<RoleId>,
     /// The relations that lose policies, with the remaining ones.
     pub security: BTreeMap<GlobalId, RelationSecurity>,
+    /// The same for triggers.
+    pub triggers: BTreeMap<GlobalId, Vec<Arc<Trigger>>>,
 }
 
 /// The remaining definition of a table that loses a key or a foreign key.
@@ -319,6 +322,8 @@ pub struct AlterPlan {
     pub locking: AlterLocking,
     /// The policies and security options of the relation, if they change.
     pub security: Option<RelationSecurity>,
+    /// The same for its triggers.
+    pub triggers: Option<Vec<Arc<Trigger>>>,
 }
 
 /// How an ALTER of a table locks it.

@@ -82,6 +82,12 @@ pub enum Effect {
     Lock(LockedRows),
     /// The upper part of a query that calls functions of locks in other places.
     Steps(RowSteps),
+    /// The only row is the call of a procedure, whose outputs are the statement's result.
+    Call {
+        outputs: Option<RelationDesc>,
+        /// The position of each output's argument as it is written, if there is one.
+        places: Vec<Option<usize>>,
+    },
 }
 
 impl Effect {
@@ -92,6 +98,7 @@ impl Effect {
             | Effect::SetConfig { .. }
             | Effect::ExportSnapshot
             | Effect::Sequences(_)
+            | Effect::Call { .. }
             | Effect::Steps(_) => None,
         }
     }
@@ -103,6 +110,7 @@ impl Effect {
             | Effect::SetConfig { .. }
             | Effect::ExportSnapshot
             | Effect::Sequences(_)
+            | Effect::Call { .. }
             | Effect::Lock(_) => None,
         }
     }

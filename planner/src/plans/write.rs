@@ -93,6 +93,8 @@ pub struct ConflictUpdate {
     pub rows: Mir,
     /// Sequence calls that the session evaluates.
     pub sequences: Option<SequenceCalls>,
+    /// The columns that are assigned.
+    pub assigned: Vec<usize>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -145,6 +147,8 @@ pub struct MergePlan {
 #[derive(Clone, Debug, PartialEq)]
 pub struct MergeClausePlan {
     pub kind: MergeKind,
+    /// The columns that an UPDATE assigns.
+    pub assigned: Vec<usize>,
     /// As in [`InsertPlan`].
     pub drawn: Vec<RandomDefault>,
 }

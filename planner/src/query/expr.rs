@@ -13,18 +13,19 @@ mod regex_array;
 pub(super) mod special;
 pub(crate) mod subquery;
 pub(super) mod system_column;
-mod variable;
+pub(crate) mod variable;
 
 use super::{Ctx, NameScope, QueryContext};
 use crate::func;
 use crate::hir::{ColumnRef, HirScalar};
 use crate::query::function;
 use crate::query::function::catalog_fn::bare_function;
-use crate::query::inline::{argument_named, argument_numbered};
+use crate::query::inline::{InlineMode, argument_named, argument_numbered};
 use crate::query::mentions::keep::keep_column;
 use crate::query::mentions::{mention_column, mention_field, mention_row};
 use crate::query::select::project_set::refuse_table_functions;
 use crate::query::select::qualify::output_value;
+use crate::routine::{ValueType, convert};
 use crate::scope::{WholeRow, ambiguous_column};
 use crate::statement::definition::declared::known_collation;
 use crate::types::cast::{self, CastContext};
@@ -64,6 +65,11 @@ fn expr_unguarded(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, expr: &Expr) -> Result<
                 && let Some(argument) = argument_numbered(qcx, ctx, name)
             {
                 return Ok(argument);
+            }
+            if let Value::Placeholder(name) = &value.value
+                && let Some(variable) = variable::numbered(qcx, name)?
+            {
+                return Ok(variable);
             }
             literal::value(qcx, value)
         }
@@ -157,7 +163,10 @@ fn identifier(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, ident: &Ident) -> Result<Ty
         }
     }
     if let Some((place, column)) = found {
-        variable::check_no_variable(qcx, &name, None).map_err(|e| e.at(at))?;
+        let variable = variable::instead_of_column(qcx, std::slice::from_ref(&name));
+        if let Some(value) = variable.map_err(|e| e.at(at))? {
+            return Ok(value.at(at));
+        }
         keep_column(qcx, ctx, place, column, ident);
         mention_column(qcx, place.ctx.scope, column, std::slice::from_ref(ident));
         return Ok(plan_column(place.ctx, place.level, column, at));
@@ -179,7 +188,7 @@ fn identifier(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, ident: &Ident) -> Result<Ty
     if let Some(value) = argument_named(qcx, ctx, std::slice::from_ref(&name))? {
         return Ok(value.at(at));
     }
-    if let Some(value) = variable::variable(qcx, &name, None)? {
+    if let Some(value) = variable::variable(qcx, std::slice::from_ref(&name))? {
         return Ok(value.at(at));
     }
     if ident.quote_style.is_none()
@@ -240,8 +249,24 @@ pub(super) fn row_of(
     ctx: &Ctx<'_>,
     name: &ObjectName,
 ) -> Result<Typed, SqlError> {
+    if let Some(record) = record_variable(qcx, ctx, name)? {
+        return Ok(record);
+    }
     let (place, columns, at) = columns_of(qcx, ctx, name)?;
     whole_row(place.ctx, place.level, &columns, at)
+}
+
+/// The variable in `name.*`, unless a relation has that name.
+pub(super) fn record_variable(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    name: &ObjectName,
+) -> Result<Option<Typed>, SqlError> {
+    if qcx.params.borrow().scope.is_none() || find_columns(ctx, name).is_ok() {
+        return Ok(None);
+    }
+    let names = Vec::from_iter(name.0.iter().filter_map(|part| part.as_ident()).map(fold));
+    Ok(variable::variable(qcx, &names)?.filter(|value| value.ty.fields().is_some()))
 }
 
 /// Expands `name.*` in `ROW(...)`.
@@ -312,9 +337,10 @@ fn compound(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, parts: &[Ident]) -> Result<Ty
         let NameScope { ctx, level, .. } = place;
         match ctx.scope.resolve_qualified(schema, relation, name) {
             Ok(Some(index)) => {
-                if schema.is_none() {
-                    let unclear = variable::check_no_variable(qcx, relation, Some(name.as_str()));
-                    unclear.map_err(|e| e.at(at))?;
+                if let Some(value) =
+                    variable::instead_of_column(qcx, &names).map_err(|e| e.at(at))?
+                {
+                    return Ok(value.at(at));
                 }
                 mention_column(qcx, ctx.scope, index, parts);
                 return Ok(plan_column(ctx, level, index, at));
@@ -323,16 +349,15 @@ fn compound(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, parts: &[Ident]) -> Result<Ty
             Err(error) => {
                 let system =
                     system_column::system_column_of(qcx, place, (schema, relation), name, at)?;
-                return system.ok_or_else(|| error.at(at));
+                let variable = || variable::variable(qcx, &names).ok().flatten();
+                return system.or_else(variable).ok_or_else(|| error.at(at));
             }
         }
     }
     if let Some(value) = argument_named(qcx, ctx, &names)? {
         return Ok(value.at(at));
     }
-    if schema.is_none()
-        && let Some(value) = variable::variable(qcx, relation, Some(name.as_str()))?
-    {
+    if let Some(value) = variable::variable(qcx, &names)? {
         return Ok(value.at(at));
     }
     let message = format!("missing FROM-clause entry for table \"{relation}\"");
@@ -463,7 +488,17 @@ fn cast(
     expr: &Expr,
     data_type: &DataType,
 ) -> Result<Typed, SqlError> {
-    let declared = cast_target(qcx, data_type)?;
+    let declared = match cast_target(qcx, data_type) {
+        // A stored text would not follow the changes of the relation.
+        Err(_)
+            if qcx.inlining.mode != InlineMode::Definition
+                && let Some(rows) = ValueType::of_named_rows(qcx.session, data_type)
+                && !rows.ty.has_domain() =>
+        {
+            return Ok(rows.value(convert(qcx, plan_expr(qcx, ctx, expr)?, &rows)?));
+        }
+        declared => declared?,
+    };
     let to = declared.ty.clone();
     // An array constructor takes its element type from the cast.
     if let (Expr::Array(array), SqlType::Array(element)) = (expr, &to) {
@@ -680,7 +715,7 @@ pub(super) fn not(expr: HirScalar) -> HirScalar {
 }
 
 /// `ROW(a, b)`: its fields are called f1, f2 and so on.
-pub(super) fn record(fields: Vec<Typed>) -> Result<Typed, SqlError> {
+pub(crate) fn record(fields: Vec<Typed>) -> Result<Typed, SqlError> {
     let types: Vec<SqlType> = fields.iter().map(|f| f.ty.clone()).collect();
     let names = FieldNames::of_row(fields.iter().map(|f| f.names.clone()));
     let args = fields.into_iter().map(|f| f.expr).collect();

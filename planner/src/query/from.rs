@@ -517,7 +517,7 @@ pub(super) fn named_relation(
     {
         return Ok(found);
     }
-    if let Some(found) = statement_cte(qcx, name)? {
+    if let Some(found) = statement_cte(qcx, name)?.or_else(|| transition_table(qcx, name)) {
         return Ok(found);
     }
     // The definition of a view must mean the same in every session.
@@ -817,4 +817,17 @@ fn common_names(left: &Scope, right: &Scope) -> Vec<(String, usize)> {
         .filter(|c| !c.hidden && has(right, &c.name))
         .map(|c| (c.name.clone(), 0))
         .collect()
+}
+
+/// The rows that have fired the trigger in whose function the text stands.
+fn transition_table(qcx: &QueryContext<'_>, name: &Name) -> Option<(Hir, Scope)> {
+    let params = qcx.params.borrow();
+    let mut tables = params.scope.as_ref()?.tables.iter();
+    let table = tables.find(|table| name.schema.is_none() && table.name == name.name)?;
+    let rows = Hir::Get {
+        id: table.relation,
+        types: table.desc.types.clone(),
+        keys: vec![],
+    };
+    Some((rows, desc_scope(&table.desc, None, &table.name)))
 }

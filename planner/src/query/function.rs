@@ -1,6 +1,6 @@
 //! Function calls.
 
-pub(super) mod catalog_fn;
+pub(crate) mod catalog_fn;
 mod enum_fn;
 mod hypothetical;
 pub(crate) mod lock_fn;

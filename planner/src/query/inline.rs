@@ -1,5 +1,5 @@
-//! Calls of users' functions. The body takes the place of each call, so that later stages, and
-//! dataflows, never see one.
+//! Calls of users' functions. If the body is one query in SQL, it takes the place of each call, so
+//! that later stages, and dataflows, never see one.
 //!
 //! ```text
 //! f(x) = SELECT x + 1                      f(a)        a + 1
@@ -8,13 +8,14 @@
 //! ```
 //!
 //! [`overload`] chooses the function, [`body`] plans its query, [`result`] casts the columns to
-//! what it returns, and [`arguments`] puts the arguments in. A function that calls itself has no
-//! finite expansion, and fails with 54001.
+//! what it returns, and [`arguments`] puts the arguments in. A body that is not one query, or that
+//! would mean something else in the place of its call, runs as a [`routine`].
 
 mod arguments;
 pub(crate) mod body;
 mod overload;
-mod result;
+pub(crate) mod result;
+pub(crate) mod routine;
 
 pub(super) use arguments::{by_name as argument_named, by_number as argument_numbered};
 
@@ -26,6 +27,7 @@ use super::order::input::{as_source, number_rows};
 use super::select::project_set::no_table_function;
 use super::{Ctx, Env, PlannedQuery, QueryContext, as_relation, desc_scope};
 use crate::hir::{ColumnRef, Hir, HirScalar};
+use crate::routine::Signature;
 use crate::scope::{Scope, ScopeColumn, ascending};
 use crate::types::coerce::Typed;
 use catalog::functions::{TypeRef, UserFunction};
@@ -52,6 +54,8 @@ pub(crate) struct Inlining {
     stack: Vec<GlobalId>,
     /// The function whose body is planned, with what stands for each of its arguments.
     frame: Option<(Arc<UserFunction>, Vec<Typed>)>,
+    /// The routine whose body is planned as an expression.
+    pub pure_routine: Option<Signature>,
 }
 
 impl Inlining {
@@ -128,16 +132,21 @@ pub(super) fn expression(
         let message = format!("{name} is not a window function nor an aggregate function");
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
     }
+    routine::check_is_function(qcx, &call)?;
     if !call.function.returns_set {
-        return Ok(Some(scalar(qcx, ctx, &call)?.at(at)));
+        let value = routine::unless_inlined(qcx, ctx, &call, None, || scalar(qcx, ctx, &call))?;
+        return Ok(Some(value.unwrap_or_else(|value| value).at(at)));
     }
     qcx.last_table_function.set(at);
     if !ctx.table_functions {
         return Err(no_table_function(ctx, at));
     }
-    let rows = body::plan(qcx, &call, true)?;
-    check_subquery(qcx, ctx, &call)?;
-    let array = collected(qcx, arguments::into_rows(rows, &call))?;
+    let array = routine::unless_inlined(qcx, ctx, &call, None, || {
+        let rows = body::plan(qcx, &call, true)?;
+        check_subquery(qcx, ctx, &call)?;
+        collected(qcx, arguments::into_rows(rows, &call))
+    })?;
+    let array = array.unwrap_or_else(|array| array);
     let names = array.names.clone();
     let element = table_call(qcx, "unnest", vec![array], at)?.into_value();
     Ok(Some(record::numbered(&element.named(names), 0)?.at(at)))
@@ -192,9 +201,10 @@ fn check_subquery(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, call: &Call) -> Result<
         );
     }
     // A subquery is evaluated once for all rows that give it the same values.
-    let has_rows = ctx
-        .places()
-        .any(|place| !place.ctx.scope.columns.is_empty());
+    let has_rows = clause.starts_with("DEFAULT")
+        || ctx
+            .places()
+            .any(|place| !place.ctx.scope.columns.is_empty());
     if has_rows
         && qcx.random_calls.get() > call.draws_before
         && qcx.inlining.mode != InlineMode::Validation
@@ -276,8 +286,14 @@ pub(super) fn from_item(
         let Some(call) = overload::resolve(qcx, &ctx, name, args, alias.is_none())? else {
             return Ok(None);
         };
+        routine::check_is_function(qcx, &call)?;
+        let defined =
+            (alias.as_ref()).map_or(Ok(None), |alias| rows_from::definitions(qcx, alias))?;
+        let (columns, in_order) = (defined.as_deref(), with_ordinality || qcx.keeps_order.get());
         let rows = if !call.function.returns_set {
-            let value = scalar(qcx, &ctx, &call)?;
+            let value =
+                routine::unless_inlined(qcx, &ctx, &call, columns, || scalar(qcx, &ctx, &call))?;
+            let value = value.unwrap_or_else(|value| value);
             BodyPlan {
                 hir: Hir::unit().map(vec![value.expr]),
                 order: vec![],
@@ -287,19 +303,10 @@ pub(super) fn from_item(
                 },
             }
         } else {
-            let rows = body::plan(qcx, &call, with_ordinality || qcx.keeps_order.get())?;
-            check_subquery(qcx, &ctx, &call)?;
-            let mut rows = arguments::into_rows(rows, &call);
-            if with_ordinality {
-                numbered(qcx, rows)?
-            } else {
-                // The body replaces `ctx`, which has no columns, so outer columns are one level
-                // nearer.
-                rows.hir.map_outer_columns(&mut |c| ColumnRef {
-                    level: c.level - 1,
-                    ..c
-                });
-                rows
+            let inlined = || inlined_rows(qcx, &ctx, &call, in_order, with_ordinality);
+            match routine::unless_inlined(qcx, &ctx, &call, columns, inlined)? {
+                Ok(rows) => rows,
+                Err(array) => elements(qcx, array, in_order)?,
             }
         };
         let (hir, scope) = with_columns(qcx, &call, rows, alias.as_ref(), with_ordinality)?;
@@ -309,6 +316,28 @@ pub(super) fn from_item(
             lateral,
         }))
     })
+}
+
+/// The rows of a set-returning function, as a FROM item.
+fn inlined_rows(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    call: &Call,
+    in_order: bool,
+    with_ordinality: bool,
+) -> Result<BodyPlan, SqlError> {
+    let rows = body::plan(qcx, call, in_order)?;
+    check_subquery(qcx, ctx, call)?;
+    let mut rows = arguments::into_rows(rows, call);
+    if with_ordinality {
+        return elements(qcx, collected(qcx, rows)?, true);
+    }
+    // The body replaces `ctx`, which has no columns, so outer columns are one level nearer.
+    rows.hir.map_outer_columns(&mut |c| ColumnRef {
+        level: c.level - 1,
+        ..c
+    });
+    Ok(rows)
 }
 
 fn refuse_rows_from(qcx: &QueryContext<'_>, args: &[FunctionArg]) -> Result<(), SqlError> {
@@ -326,24 +355,22 @@ fn refuse_rows_from(qcx: &QueryContext<'_>, args: &[FunctionArg]) -> Result<(), 
     Ok(())
 }
 
-/// The same rows, sorted by their number.
-fn numbered(qcx: &QueryContext<'_>, rows: BodyPlan) -> Result<BodyPlan, SqlError> {
-    let element = Typed {
-        expr: HirScalar::column(0),
-        ..expr::record(vec![rows.value.clone()])?
-    };
-    let unnest = table_call(qcx, "unnest", vec![collected(qcx, rows)?], 0)?;
-    let types = vec![element.ty.clone().nullable(true)];
+/// The rows of an array that [`collected`] or a routine has made. `in_order`: sorted by their number.
+fn elements(qcx: &QueryContext<'_>, array: Typed, in_order: bool) -> Result<BodyPlan, SqlError> {
+    let ty = array.ty.element();
+    let ty = ty.ok_or_else(|| SqlError::internal("a set is no array"))?;
+    let element = Typed::new(HirScalar::column(0), ty).named(array.names.clone());
+    let unnest = table_call(qcx, "unnest", vec![array], 0)?;
     let mut hir = Hir::FlatMap {
         input: Box::new(Hir::unit()),
         func: unnest.func,
         args: unnest.args,
-        types,
+        types: vec![element.ty.clone().nullable(true)],
     };
-    number_rows(qcx.session, &mut hir);
+    let is_numbered = in_order && number_rows(qcx.session, &mut hir);
     Ok(BodyPlan {
         hir,
-        order: vec![(ascending(1), SqlType::Int64)],
+        order: Vec::from_iter(is_numbered.then(|| (ascending(1), SqlType::Int64))),
         value: record::numbered(&element, 0)?,
     })
 }

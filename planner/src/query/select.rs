@@ -523,6 +523,12 @@ pub(super) fn select_list<'s>(
                 SelectItemQualifiedWildcardKind::ObjectName(name),
                 star,
             ) => {
+                if let Some(record) = super::expr::record_variable(qcx, ctx, name)? {
+                    let fields = record.names.fields().iter();
+                    names.extend(fields.map(|field| (None, field.name.clone())));
+                    typed.extend(super::inline::result::fields(&record)?);
+                    continue;
+                }
                 let (place, mut columns, at) = find_columns(ctx, name)?;
                 let scope = place.ctx.scope;
                 // Only 0.1.0 stored a star that names could replace. Its views have the columns of

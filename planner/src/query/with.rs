@@ -11,10 +11,11 @@ pub(super) mod search_cycle;
 use super::from::cte_scope;
 use super::{Env, QueryContext};
 use crate::hir::Hir;
-use crate::lower::lower;
+use crate::lower::{lower, lower_with_calls};
 use crate::query::order::input::as_source;
 use crate::query::{concrete_outputs, plan_query};
 use crate::scope::{Scope, ScopeColumn, ascending};
+use crate::statement::stages::{calls_routines, place_calls};
 use plan::Mir;
 use repr::{ColumnOrigin, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use std::cell::{Cell, RefCell};
@@ -171,6 +172,12 @@ pub fn add_statement_cte(qcx: &QueryContext<'_>, cte: &Cte) -> Result<(), SqlErr
     Ok(())
 }
 
+/// Whether a WITH query calls a routine that may have effects.
+pub fn cte_calls_routines(qcx: &QueryContext<'_>, cte: &Cte) -> Result<bool, SqlError> {
+    let (hir, _) = cte_relation(qcx, cte, Env::root())?;
+    Ok(calls_routines(&hir))
+}
+
 /// The statement's WITH query of this name.
 pub(super) fn statement_cte(
     qcx: &QueryContext<'_>,
@@ -225,7 +232,12 @@ pub fn lower_with_ctes(qcx: &QueryContext<'_>, mut hir: Hir) -> Result<Mir, SqlE
             }
         }
     }
-    lower(hir)
+    let catalog = qcx.session.catalog;
+    if catalog.functions.is_empty() || !calls_routines(&hir) {
+        return lower(hir);
+    }
+    place_calls(catalog, &mut hir)?;
+    lower_with_calls(hir)
 }
 
 /// A WITH query as a relation, under its name.

@@ -18,6 +18,7 @@ pub mod table;
 pub(super) mod taken;
 pub(crate) mod temporary;
 pub mod timestamp_interval;
+pub mod trigger;
 pub mod ttl;
 pub(crate) mod types;
 pub(super) mod view;

@@ -39,10 +39,12 @@ use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use catalog::rules::Rule;
 use catalog::security::PolicyCommand;
-use catalog::{Item, ItemKind, Table, is_dropped};
+use catalog::triggers::Event;
+use catalog::{Item, ItemKind, Table, View, is_dropped};
 use plan::mir::ColumnOrder;
 use policies::TargetPolicies;
 use random_defaults::RandomDefault;
+use repr::ShardId;
 use repr::{Datum, Feature, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use returning::{returning, with_returning};
 use session_relations::TARGET_ROWS;
@@ -201,7 +203,10 @@ pub(super) fn target_of<'a>(
                     shown: None,
                 })
             }
-            ItemKind::View(view) if ["insert into", "update", "delete from"].contains(&verb) => {
+            ItemKind::View(view) if let Some(event) = event_of(verb) => {
+                if session.catalog.has_instead_of(item.id, event) {
+                    return Ok(target_of_triggers(item, view));
+                }
                 writable::shown_table(session, item, view, verb).map_err(|e| e.at(name.position))
             }
             ItemKind::Table(_)
@@ -231,6 +236,38 @@ pub(super) fn target_of<'a>(
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
             }
         },
+    }
+}
+
+fn event_of(verb: &str) -> Option<Event> {
+    match verb {
+        "insert into" => Some(Event::Insert),
+        "update" => Some(Event::Update),
+        "delete from" => Some(Event::Delete),
+        _ => None,
+    }
+}
+
+/// A view whose INSTEAD OF triggers get the rows. It is planned like a table without constraints.
+fn target_of_triggers<'a>(item: &'a Arc<Item>, view: &View) -> Target<'a> {
+    let mut desc = item_desc(item).unwrap_or_default();
+    desc.types
+        .iter_mut()
+        .for_each(|column| column.nullable = true);
+    let table = Table {
+        // It is never written.
+        shard: ShardId(0),
+        columns: view.columns.clone(),
+        defaults: vec![],
+        keys: vec![],
+    };
+    Target {
+        item,
+        table: Cow::Owned(table),
+        desc,
+        generated: vec![],
+        inherited: vec![],
+        shown: None,
     }
 }
 
@@ -273,6 +310,12 @@ pub(super) fn insert(
         return Err(unsupported_feature("this form of INSERT"));
     }
     let target = target(scx.session, name, "insert into")?;
+    if on_conflict.is_some() && matches!(target.item.kind, ItemKind::View(_)) {
+        return Err(
+            unsupported_feature("ON CONFLICT for a view with an INSTEAD OF trigger")
+                .with_hint("Handle the conflict in the trigger's function."),
+        );
+    }
     let whole = subfield::with_whole_columns(&target, insert)?;
     let insert = whole.as_ref().unwrap_or(insert);
     let mut idents = vec![];
@@ -505,6 +548,9 @@ pub(super) fn target_scope(
                 desc_scope(&target.desc, None, &target.item.name),
             ),
         };
+    for (column, ty) in scope.columns.iter_mut().zip(&target.desc.types) {
+        column.ty.nullable |= ty.nullable;
+    }
     if let Some(view) = &target.shown {
         scope = view.scope(scope);
     }
@@ -844,6 +890,10 @@ pub(super) fn table_hir(scx: &StatementContext<'_>, target: &Target<'_>) -> Resu
     let (mut rows, _) = stored_hir(&Relation::Item(target.item), "")?;
     if let Hir::Get { id, .. } = &mut rows {
         *id = TARGET_ROWS;
+    }
+    // Its triggers get the old rows, so the view's owner has to be allowed to read its inputs.
+    if matches!(target.item.kind, ItemKind::View(_)) {
+        scx.needs.borrow_mut().read(target.item.id);
     }
     Ok(match &target.shown {
         Some(view) if !view.conditions.is_empty() => {

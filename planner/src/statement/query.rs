@@ -2,8 +2,9 @@
 
 use super::StatementContext;
 use super::row_steps::lower_in_steps;
+use super::stages::has_session_calls;
 use super::volatile_calls::lower_parts;
-use crate::hir::HirScalar;
+use crate::hir::{Hir, HirScalar};
 use crate::lower::{lower, lower_scalar};
 use crate::names::Relation;
 use crate::params::ParamTypes;
@@ -12,22 +13,24 @@ use crate::plans::{
     FetchPlan, Plan, PreparePlan, QueryPlan, SelectPlan, SubscribePlan,
 };
 use crate::query::from::any_time::read_at_any_time;
-use crate::query::function::sequence_fn::sequence_use;
+use crate::query::function::sequence_fn::{reset_sequence_use, sequence_use};
+use crate::query::inline::routine::procedure_call;
 use crate::query::needs::note_read;
 use crate::query::row_security::visible_rows;
 use crate::query::select::locking::{allow_locks, take_locked_rows};
-use crate::query::{self, QueryContext, relation_hir, root_in_order};
+use crate::query::with::lower_with_ctes;
+use crate::query::{self, QueryContext, QueryParts, relation_hir, root_in_order};
 use crate::scope::Scope;
 use crate::session::SessionView;
 use crate::statement;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use catalog::ItemKind;
-use plan::ScalarExpr;
 use plan::mir::ColumnOrder;
+use plan::{Mir, ScalarExpr};
 use repr::{SqlError, SqlState, SqlType};
 use syntax::ast::OptionValue;
-use syntax::ast::sql::{Expr, Ident};
+use syntax::ast::sql::{Expr, Function, Ident, Query};
 use syntax::ast::{
     AsOf, CursorSource, Declare, Explain, ExplainStage, ExplainTarget, Fetch, ObjectKind, Prepare,
     QueryStatement, Subscribe, SubscribeRelation,
@@ -69,6 +72,12 @@ fn select_with(
         let mut parts = query::root(planner, &statement.query)?.into_parts()?;
         let locked = take_locked_rows(planner);
         let (mir, sequences) = match lower_parts(planner, &mut parts) {
+            Ok((mir, calls)) if !sequence_use(planner).by_row || !has_session_calls(&mir) => {
+                (mir, calls)
+            }
+            _ if sequence_use(planner).routines > 0 => {
+                lower_with_routines(planner, &statement.query, &mut parts, locked.is_some())?
+            }
             Err(_) if sequence_use(planner).by_row && locked.is_none() => {
                 planner.take_effects();
                 parts = root_in_order(planner, &statement.query)?.into_parts()?;
@@ -80,10 +89,10 @@ fn select_with(
         let as_of = as_of(planner, statement.as_of.as_ref())?;
         let locked = locked.map(|locked| locked.found_in(&mir));
         if let Some(locked) = &locked {
-            if sequences.is_some() || as_of.is_some() {
+            if sequences.is_some() || as_of.is_some() || has_session_calls(&mir) {
                 let what = match as_of {
                     Some(_) => "AS OF",
-                    None => "nextval(), pg_notify() or pg_advisory_lock()",
+                    None => "nextval(), pg_notify(), pg_advisory_lock() or a volatile function",
                 };
                 let what = format!("{} with {what}", locked.clause);
                 return Err(unsupported_feature(what));
@@ -104,6 +113,58 @@ fn select_with(
                 .chain(locked.map(Effect::Lock))
                 .collect(),
         })
+    })
+}
+
+/// Lowers a query that calls routines in other places than its select list, or sorts by them. Steps
+/// come first, because they stop at LIMIT. Each try plans the query again.
+fn lower_with_routines(
+    planner: &QueryContext<'_>,
+    query: &Query,
+    parts: &mut QueryParts,
+    is_locking: bool,
+) -> Result<(Mir, Option<Effect>), SqlError> {
+    let again = |in_order: bool| {
+        planner.take_effects();
+        reset_sequence_use(planner);
+        let plan = if in_order { root_in_order } else { query::root };
+        plan(planner, query)?.into_parts()
+    };
+    *parts = again(true)?;
+    if !is_locking && let Ok((mir, steps)) = lower_in_steps(planner, parts) {
+        return Ok((mir, Some(Effect::Steps(steps))));
+    }
+    *parts = again(false)?;
+    if let Ok(lowered) = lower_parts(planner, parts) {
+        return Ok(lowered);
+    }
+    *parts = again(false)?;
+    let hir = std::mem::replace(&mut parts.hir, Hir::unit());
+    Ok((lower_with_ctes(planner, hir)?, None))
+}
+
+/// CALL is a query for the signature and the arguments. The session then runs the procedure.
+pub(super) fn call(
+    scx: &StatementContext<'_>,
+    call: &Function,
+    params: &mut ParamTypes,
+) -> Result<Plan, SqlError> {
+    scx.with_queries(params, |planner| {
+        let (row, signature) = procedure_call(planner, call)?;
+        let mir = lower_with_ctes(planner, row)?;
+        let outputs = (!signature.outputs.is_empty()).then(|| signature.result.columns());
+        Ok(Plan::Query(QueryPlan::Select(SelectPlan {
+            finishing: plan::Finishing::trivial(mir.arity()),
+            desc: repr::RelationDesc::from_columns(mir.types().into_iter().map(|ty| ("", ty))),
+            mir,
+            limit: None,
+            offset: None,
+            as_of: None,
+            effects: vec![Effect::Call {
+                outputs,
+                places: signature.outputs,
+            }],
+        })))
     })
 }
 

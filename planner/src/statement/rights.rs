@@ -24,6 +24,7 @@ use crate::plans::{
     AdminPlan, AlterPlan, ControlPlan, CreateItemPlan, DdlPlan, Plan, QueryPlan, WritePlan,
 };
 use crate::session::SessionView;
+use crate::statement::ddl::trigger::CREATE_TRIGGER;
 use crate::statement::query::item_kind;
 use catalog::access::SIGNAL_BACKEND;
 use catalog::external::{ConnectionValue, External};
@@ -479,6 +480,9 @@ impl<'a> Authorizer<'a> {
                 .into_iter()
                 .chain(swapped)
                 .try_for_each(|id| self.check_owner(Subject::Cluster(*id))),
+            DdlPlan::Alter(alter) if alter.tag == Some(CREATE_TRIGGER) => {
+                self.check(Subject::Item(alter.id), Privileges::TRIGGER)
+            }
             DdlPlan::Alter(alter) => self.check_alter(alter),
             DdlPlan::AlterSchema {
                 schema, swapped, ..
@@ -593,6 +597,9 @@ impl<'a> Authorizer<'a> {
                 }
             }
             Subject::Policy(id) => catalog.policy(*id).map_or(Ok(()), |(relation, _)| {
+                self.check_owner(Subject::Item(relation))
+            }),
+            Subject::Trigger(id) => catalog.trigger(*id).map_or(Ok(()), |(relation, _)| {
                 self.check_owner(Subject::Item(relation))
             }),
             other => self.check_owner(*other),
@@ -831,6 +838,16 @@ pub(super) fn name_of(catalog: &Catalog, on: &Subject) -> String {
                 format!(
                     "policy {} on {}",
                     policy.name,
+                    name_of(catalog, &Subject::Item(relation))
+                )
+            },
+        ),
+        Subject::Trigger(id) => catalog.trigger(*id).map_or_else(
+            || named("trigger", None),
+            |(relation, trigger)| {
+                format!(
+                    "trigger {} on {}",
+                    trigger.name,
                     name_of(catalog, &Subject::Item(relation))
                 )
             },

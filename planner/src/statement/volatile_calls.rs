@@ -6,14 +6,17 @@
 //! values when it has the rows, for one after another.
 //!
 //! This matches PostgreSQL only for columns of the statement's own rows. Calls anywhere else are
-//! refused: each planned call has to be found here.
+//! refused: each planned call has to be found here. Only a query that also calls routines has
+//! [stages](super::stages) for them.
 
+use super::stages::has_call;
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::lower::lower_scalar;
 use crate::plans::Effect;
 use crate::query::function::sequence_fn::sequence_use;
 use crate::query::with::lower_with_ctes;
 use crate::query::{QueryContext, QueryParts, SequenceUse};
+use plan::scalar::Unmaterializable;
 use plan::scalar::sequence_calls::misplaced;
 use plan::{Finishing, KnownFunc, Mir, ScalarExpr};
 use repr::{ColumnType, Datum, GlobalId, Row, SqlError, SqlState, SqlType};
@@ -154,6 +157,57 @@ pub(crate) fn take_calls(hir: Hir, planned: SequenceUse) -> Result<(Hir, Option<
     if !planned.by_row {
         return Ok((hir, None));
     }
+    if planned.routines == 0 {
+        return take_all(hir, planned);
+    }
+    if !uses_each_call_once(&hir) {
+        return Ok((hir, None));
+    }
+    Ok(match take_all(hir.clone(), planned) {
+        Ok((rest, Some(draft))) if !draft.columns.is_empty() => (rest, Some(draft)),
+        Ok(_) | Err(_) => (hir, None),
+    })
+}
+
+/// Whether each column that calls a routine reaches the rows of a relation exactly once. [`take`]
+/// copies a call to where its column is read, which would repeat or drop any other.
+fn uses_each_call_once(hir: &Hir) -> bool {
+    let mut count = 0;
+    let mut used = calls_by_column(hir, &mut count).concat();
+    used.sort_unstable();
+    used.into_iter().eq(0..count)
+}
+
+/// Numbers the columns that call routines from `count` on, and lists those that each column reads.
+fn calls_by_column(hir: &Hir, count: &mut usize) -> Vec<Vec<usize>> {
+    match hir {
+        Hir::Let { body, .. } => calls_by_column(body, count),
+        Hir::Project { input, outputs } => {
+            let inner = calls_by_column(input, count);
+            outputs.iter().map(|c| inner[*c].clone()).collect()
+        }
+        Hir::Map { input, scalars } => {
+            let mut columns = calls_by_column(input, count);
+            for scalar in scalars {
+                let mut read = vec![];
+                scalar.visit_columns(&mut |c| {
+                    if c.level == 0 {
+                        read.extend(&columns[c.index]);
+                    }
+                });
+                if has_call(scalar) {
+                    read.push(*count);
+                    *count += 1;
+                }
+                columns.push(read);
+            }
+            columns
+        }
+        other => vec![vec![]; other.arity()],
+    }
+}
+
+fn take_all(hir: Hir, planned: SequenceUse) -> Result<(Hir, Option<Draft>), SqlError> {
     let arity = hir.arity();
     let (hir, columns) = match hir {
         Hir::Union { inputs } => rows(inputs)?,
@@ -321,13 +375,14 @@ fn next_of(value: &HirScalar) -> Option<GlobalId> {
     }
 }
 
-/// Whether a sequence function is called, subqueries not searched.
+/// Whether the session is asked, subqueries not searched.
 pub(crate) fn asks(scalar: &HirScalar) -> bool {
-    calls_in(scalar) > 0
+    scalar.any(&mut |s| matches!(s, HirScalar::Call { func, .. } if func.asks_session))
 }
 
+/// The number of calls that [`SequenceUse::calls`] counts.
 fn calls_in(scalar: &HirScalar) -> usize {
-    let own = matches!(scalar, HirScalar::Call { func, .. } if func.def().asks_session);
+    let own = matches!(scalar, HirScalar::Call { func, .. } if func.asks_session && !func.calls_routine());
     let mut below = 0;
     scalar.visit_children(&mut |s| below += calls_in(s), &mut |_| {});
     usize::from(own) + below
@@ -435,9 +490,14 @@ fn substitute(scalar: &mut HirScalar, inner: &ColumnCalls) {
     }
 }
 
-/// Subqueries become columns from `first` on.
+/// Subqueries become columns from `first` on. So do random values, which follow from whole rows.
 pub(super) fn take_subqueries(scalar: &mut HirScalar, first: usize, taken: &mut Vec<HirScalar>) {
-    if matches!(scalar, HirScalar::Exists(_) | HirScalar::Subquery(..)) {
+    if matches!(
+        scalar,
+        HirScalar::Exists(_)
+            | HirScalar::Subquery(..)
+            | HirScalar::Unmaterializable(Unmaterializable::Random { .. })
+    ) {
         let column = HirScalar::column(first + taken.len());
         taken.push(std::mem::replace(scalar, column));
         return;
@@ -494,7 +554,7 @@ fn rows(inputs: Vec<Hir>) -> Result<(Hir, Vec<DraftColumn>), SqlError> {
         let of_row = |(_, called): &(Hir, ColumnCalls)| called.get(&column).cloned();
         let given: Vec<Option<HirScalar>> = taken.iter().map(of_row).collect();
         let calls = given.iter().flatten().map(calls_in).sum();
-        if calls == 0 {
+        if given.iter().all(Option::is_none) {
             continue;
         }
         let (mut values, mut choices): (Vec<HirScalar>, Vec<Option<usize>>) = (vec![], vec![]);

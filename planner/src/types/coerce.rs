@@ -477,7 +477,7 @@ impl From<CoerceError> for SqlError {
 /// evaluation settings.
 fn is_constant(expr: &HirScalar) -> bool {
     !expr.any(&mut |e| match e {
-        HirScalar::Call { func, .. } => func.def().asks_session || func.is_operand(),
+        HirScalar::Call { func, .. } => !func.folds(),
         other => !matches!(other, HirScalar::Literal(..) | HirScalar::If { .. }),
     })
 }

@@ -2,14 +2,15 @@
 //! expression. Composite types have their own.
 
 use repr::SqlType;
-use std::rc::Rc;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 /// Names of the fields of a record, or of the records in an array; none where they are not known,
 /// and for all other values.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct FieldNames(Option<Rc<[Field]>>);
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FieldNames(Option<Arc<[Field]>>);
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Field {
     pub name: String,
     /// The nested field names, if this field is a record.

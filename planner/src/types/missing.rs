@@ -96,7 +96,7 @@ const FAMILIES_OF_POSTGRES: &str = "brin_ gin_ pg_control_ pg_copy_ pg_create_ p
 
 const OF_MATERIALIZE: &str = "mz_version mz_version_num mz_uptime mz_environment_id mz_row_size csv_extract regexp_extract crc32 seahash kafka_murmur2 constant_time_eq date_bin_hopping timezone_offset try_parse_monotonic_iso8601_timestamp has_role has_secret_privilege has_connection_privilege";
 
-const OF_PGCRYPTO: &str = "gen_random_bytes encrypt decrypt encrypt_iv decrypt_iv armor dearmor pgp_sym_encrypt pgp_sym_decrypt pgp_pub_encrypt pgp_pub_decrypt";
+const OF_PGCRYPTO: &str = "encrypt decrypt encrypt_iv decrypt_iv armor dearmor pgp_sym_encrypt pgp_sym_decrypt pgp_pub_encrypt pgp_pub_decrypt";
 
 const OF_SIMILAR_TEXTS: &str = "similarity word_similarity strict_word_similarity show_trgm show_limit set_limit levenshtein soundex";
 
@@ -141,7 +141,7 @@ pub(crate) fn unsupported_function(name: &str) -> Option<SqlError> {
 fn instead_of_function(name: &str) -> Option<&'static str> {
     if has(OF_PGCRYPTO, name) {
         return Some(
-            "Compute the value in the program. Of pgcrypto there are digest, hmac, crypt, gen_salt and gen_random_uuid.",
+            "Compute the value in the program. Of pgcrypto there are digest, hmac, crypt, gen_salt, gen_random_bytes and gen_random_uuid.",
         );
     }
     if has(OF_SIMILAR_TEXTS, name) {

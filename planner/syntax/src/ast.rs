@@ -11,11 +11,12 @@ mod external;
 mod function;
 mod grant;
 mod login;
-mod plpgsql_block;
+pub mod plpgsql;
 mod policy;
 mod role;
 mod sequence;
 mod subscription;
+mod trigger;
 mod types;
 
 use catalog::Identity;
@@ -23,14 +24,10 @@ pub use connector::*;
 pub use external::{ExternalChange, ExternalStatement};
 pub use function::{
     CreateFunction, FunctionChange, FunctionName, FunctionOption, FunctionParameter,
-    FunctionStatement, FunctionType,
+    FunctionStatement, FunctionType, RoutineKeyword, SettingSource,
 };
 pub use grant::{GrantStatement, GrantTerms, GrantedOn};
 pub use login::{LoginStatement, RuleMethod, ValidFor};
-pub use plpgsql_block::{
-    BlockStatement, Command, Condition, Declaration, Destination, Handler, Loop, LoopKind,
-    PlpgsqlBlock, Raise, RaiseOption, Rows, Severity, Target, VariableType,
-};
 pub use policy::{PolicyAction, PolicyClauses, PolicyStatement};
 use repr::Timestamp;
 pub use role::{Password, RoleOption, RoleSetting, RoleStatement};
@@ -39,6 +36,7 @@ pub use sqlparser::ast as sql;
 use sqlparser::ast::{DataType, Expr, Ident, ObjectName, Query};
 pub use sqlparser::tokenizer::Span;
 use std::sync::Arc;
+pub use trigger::{CreateTrigger, NamedTriggers, TriggerAction, TriggerStatement};
 pub use types::{
     Attribute, AttributeChange, DomainOption, LabelPlace, TypeChange, TypeKeyword, TypeStatement,
 };
@@ -113,6 +111,7 @@ pub enum Statement {
     Truncate(Truncate),
     Comment(Comment),
     Policy(PolicyStatement),
+    Trigger(TriggerStatement),
     Lock(Lock),
     /// `VACUUM` of these tables, or of all.
     Vacuum {
@@ -194,7 +193,9 @@ pub enum Statement {
     },
     /// `PREPARE TRANSACTION 'name'`.
     PrepareTransaction,
-    Do(Box<PlpgsqlBlock>),
+    Do(Box<plpgsql::Body>),
+    /// `CALL procedure(arguments)`.
+    Call(Box<sql::Function>),
     Listen {
         channel: String,
     },
@@ -636,10 +637,10 @@ pub enum AlterAction {
         options: Vec<WithOption>,
         resets: bool,
     },
-    /// ENABLE and DISABLE TRIGGER: one trigger, or ALL, those that check foreign keys included.
+    /// ENABLE and DISABLE TRIGGER.
     Triggers {
-        name: Option<Ident>,
-        disables: bool,
+        named: NamedTriggers,
+        enabled: catalog::triggers::Enabled,
     },
     /// An action that PostgreSQL supports and this server does not.
     Unsupported(String),
@@ -670,6 +671,10 @@ pub enum CommentOn {
         table: ObjectName,
     },
     Type(TypeKeyword, ObjectName),
+    Trigger {
+        name: Ident,
+        relation: ObjectName,
+    },
     Policy {
         name: Ident,
         relation: ObjectName,

@@ -42,6 +42,7 @@ pub fn has_function(name: &str) -> bool {
             | "hmac"
             | "crypt"
             | "gen_salt"
+            | "gen_random_bytes"
             | "unaccent"
             | "gen_random_uuid"
             | "uuid_nil"

@@ -14,12 +14,12 @@ mod connector;
 mod control;
 pub mod ddl;
 mod dialect;
-mod do_block;
 pub mod lex;
 mod maintenance;
 mod missing;
 mod misspelled;
 mod option;
+pub mod plpgsql;
 mod query;
 pub mod stored;
 
@@ -489,12 +489,13 @@ fn statement_inner(parser: &mut StatementParser<'_>) -> Parse<Statement> {
         "LISTEN" | "UNLISTEN" | "NOTIFY" => notify::notification(parser),
         "COMMENT" => comment::comment(parser),
         "LOCK" => lock::lock(parser),
-        "DO" => do_block::do_block(parser),
+        "DO" => plpgsql::do_block(parser),
+        "CALL" => ddl::function::call(parser),
         "REFRESH" => refresh(parser),
         "VALIDATE" => external::validate(parser),
         "GRANT" | "REVOKE" => grant::grant(parser),
         "REASSIGN" => reassign_owned(parser),
-        "CLUSTER" | "CALL" | "LOAD" | "SECURITY" | "IMPORT" => Ok(unsupported(parser, &word)),
+        "CLUSTER" | "LOAD" | "SECURITY" | "IMPORT" => Ok(unsupported(parser, &word)),
         _ => Err(parser.unexpected()),
     }
 }
@@ -524,6 +525,9 @@ fn dml(parser: &mut StatementParser<'_>) -> Parse<Statement> {
 
 fn drop_statement(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     parser.expect("DROP")?;
+    if parser.accept(&["TRIGGER"]) {
+        return ddl::trigger::drop_trigger(parser);
+    }
     if parser.accept(&["POLICY"]) {
         return access::policy::drop_policy(parser);
     }
@@ -539,8 +543,8 @@ fn drop_statement(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     if parser.accept(&["OWNED"]) {
         return drop_owned(parser);
     }
-    if function_keyword(parser) {
-        return drop_function(parser);
+    if let Some(keyword) = function_keyword(parser) {
+        return drop_function(parser, keyword);
     }
     if let Some(kind) = type_keyword(parser) {
         return drop_type(parser, kind);
@@ -575,17 +579,15 @@ fn drop_statement(parser: &mut StatementParser<'_>) -> Parse<Statement> {
 /// Migrations and dumps run DROP ... IF EXISTS before CREATE, also for kinds of objects that never
 /// exist here.
 fn drop_other(parser: &mut StatementParser<'_>) -> Parse<Statement> {
-    const TAGS: [&str; 10] = [
+    const TAGS: [&str; 8] = [
         "DROP AGGREGATE",
         "DROP EVENT TRIGGER",
         "DROP EXTENSION",
         "DROP FOREIGN TABLE",
-        "DROP PROCEDURE",
         "DROP PUBLICATION",
         "DROP RULE",
         "DROP SERVER",
         "DROP STATISTICS",
-        "DROP TRIGGER",
     ];
     for tag in TAGS {
         let kind = &tag["DROP ".len()..];
@@ -741,7 +743,7 @@ fn unsupported_after(parser: &mut StatementParser<'_>, verb: &str) -> Parse<Stat
 
 /// The same after ALTER and DROP: a syntax error also if there is no such kind of object.
 fn unsupported_kind(parser: &mut StatementParser<'_>, verb: &str) -> Parse<Statement> {
-    const KINDS: [&str; 24] = [
+    const KINDS: [&str; 23] = [
         "ACCESS",
         "AGGREGATE",
         "CAST",
@@ -756,7 +758,6 @@ fn unsupported_kind(parser: &mut StatementParser<'_>, verb: &str) -> Parse<State
         "LARGE",
         "OPERATOR",
         "OWNED",
-        "PROCEDURE",
         "PUBLICATION",
         "RULE",
         "SERVER",

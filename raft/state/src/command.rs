@@ -569,6 +569,11 @@ pub enum CatalogOp {
         source: GlobalId,
         us: Option<u64>,
     },
+    /// Replaces the triggers of a relation. From feature level 4 on.
+    SetTriggers {
+        relation: GlobalId,
+        triggers: Vec<Arc<catalog::triggers::Trigger>>,
+    },
 }
 
 impl CatalogOp {

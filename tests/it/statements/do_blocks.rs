@@ -68,11 +68,11 @@ fn what_blocks_cannot_do_is_refused() {
         play(
             &sql,
             "do $$ begin x := 1; end $$ -- 42601
-             do $$ declare x int[]; begin x[1] := 1; end $$ -- 0A000
+             do $$ declare x int; begin x[1] := 1; end $$ -- 42804
              do $$ begin exit; end $$ -- 42601
-             do $$ declare c cursor for select 1; begin null; end $$ -- 0A000
+             do $$ declare c cursor for select 1; begin delete from t where current of c; end $$ -- 0A000
              do $$ begin select 1; end $$ -- 42601
-             do $$ begin commit; end $$ -- 0A000
+             do $$ begin savepoint s; end $$ -- 0A000
              do $$ begin create table t (a int) end $$ -- 42601
              do $$ begin null; exception when nonsense then null; end $$ -- 42704
              do language plperl 'begin null; end' -- 42704",
@@ -158,8 +158,8 @@ fn a_handler_does_not_swallow_a_conflict() {
             ("", "", "others then null", OK, "11"),
             ("", "", "others then raise 'failed'", OK, "11"),
             ("", "", "serialization_failure then null", OK, "11"),
+            ("", raised, "others then null", OK, "11"),
             // These blocks cannot run again.
-            ("", raised, "others then null", "40001", "10"),
             (
                 "",
                 "perform pg_advisory_lock(1);",

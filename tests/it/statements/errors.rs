@@ -303,11 +303,6 @@ fn unknown_names_and_missing_features_come_with_a_hint() {
                 "Perhaps you meant the relation \"orders\".",
             ),
             ("select xpath('a', 'b')", "0A000", "Use text."),
-            (
-                "call f()",
-                "0A000",
-                "There are no procedures. Send the statements, or a DO block.",
-            ),
         ] {
             let error = sql.run(statement).await.expect_err(statement);
             let error = error.as_db_error().expect("a server error");

@@ -174,8 +174,14 @@ impl Graph {
                         | LazyKind::OrNull
                         | LazyKind::ErrorOf,
                     ) => 1,
-                    // Hence nothing that reads an operand leaves its body.
-                    Kind::Lazy(LazyKind::WithOperands | LazyKind::Operand) => 0,
+                    // Hence nothing that reads an operand or a variable leaves its body.
+                    Kind::Lazy(
+                        LazyKind::WithOperands
+                        | LazyKind::Operand
+                        | LazyKind::Routine
+                        | LazyKind::Recursion
+                        | LazyKind::Variable,
+                    ) => 0,
                 },
                 ScalarExpr::If { .. } => 1,
                 ScalarExpr::Column(_)

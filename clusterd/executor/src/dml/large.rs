@@ -36,6 +36,7 @@ pub(super) async fn written_rows(
     }
     // These statements need all their rows at once.
     let needs_all = dml.finds_locked
+        || dml.calls_routines()
         || attempt.txn.current().pending().is_some()
         || attempt.txn.current().is_in_round();
     let shard = item.shard().filter(|_| !needs_all);
@@ -91,6 +92,10 @@ pub(super) async fn delete_all(
     let is_whole = dml.kind == DmlKind::Delete
         && dml.returning.is_none()
         && !dml.links
+        && !dml
+            .triggers
+            .as_ref()
+            .is_some_and(|triggers| triggers.need_rows())
         && Mfp::extract_from(rows).0.predicates.is_empty();
     if !is_whole || txn.current().pending().is_some() || txn.current().is_in_round() {
         return Ok(None);

@@ -4,7 +4,6 @@ use session::Attempt;
 use std::sync::Arc;
 use table_engine::shard::Shard;
 
-use catalog::Item;
 use optimizer::optimize::SelectPath;
 use parts::{Group, Merge, RunWriter, Scan, SpillingCounts};
 use repr::error::Result;
@@ -12,10 +11,9 @@ use repr::{Row, ShardId, SqlError};
 use session::adapter::read_point::ReadPoint;
 use session::statement::compiled::{CompiledDml, DmlKind, UpdatedRows};
 use session::statement::output::{Output, RowSet};
-use session::statement::params::Params;
 use session::transaction::failure::Failure;
 
-use super::{ReturningRows, changes_of, output};
+use super::{ReturningRows, TableWrite, changes_of, in_written_order, output};
 use crate::query::written::RowStream;
 use crate::transaction::claims::{WriteKind, claim};
 use crate::transaction::load;
@@ -70,12 +68,17 @@ fn chunk_bytes(attempt: &Attempt<'_>, dml: &CompiledDml) -> usize {
 
 pub(super) async fn write_stream(
     attempt: &mut Attempt<'_>,
-    dml: &CompiledDml,
-    (item, shard): (&Arc<Item>, ShardId),
+    write: TableWrite<'_>,
+    shard: ShardId,
     mut rows: RowStream,
-    params: &Params,
-    point: &ReadPoint,
 ) -> std::result::Result<Output, Failure> {
+    let TableWrite {
+        dml,
+        item,
+        params,
+        point,
+        ..
+    } = write;
     let mut writer = load::begin(attempt, point, shard, false)?;
     let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     let returning = dml
@@ -90,7 +93,8 @@ pub(super) async fn write_stream(
         claim(attempt, point, item, &[], WriteKind::Replace);
     }
     while let Some(chunk) = load::next_chunk(&mut rows, chunk_bytes(attempt, dml))? {
-        let mut changed = changes_of(attempt, dml, item, chunk, params, point, touched).await?;
+        let chunk = in_written_order(attempt, write, chunk)?;
+        let mut changed = changes_of(attempt, write, chunk, touched).await?;
         touched = changed.touched.take();
         count += changed.count;
         load::push(attempt, point, item, &mut writer, &changed.updates)?;

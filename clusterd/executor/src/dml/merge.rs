@@ -1,29 +1,43 @@
 //! MERGE: the changes that its clauses make.
 
-use crate::dml::{DmlChanges, draw_defaults};
+use crate::dml::called::{before_rows, each_copy};
+use crate::dml::{DmlChanges, TableWrite, draw_defaults};
+use catalog::triggers::Event;
 use planner::plans::CheckedRows;
 use planner::plans::MergeKind;
 use repr::error::Result;
 use repr::{Datum, Diff, Row, SqlError, SqlState};
 use session::Attempt;
-use session::adapter::read_point::ReadPoint;
-use session::statement::compiled::CompiledDml;
+use session::statement::compiled::DmlKind;
+use session::transaction::events::RowChange;
+use session::transaction::failure::Failure;
 use session::transaction::row_access::{CoveredBy, RowAccess};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use table_engine::shard::Shard;
 
 /// Adds the changes that the rows of a MERGE stand for: see [`planner::plans::MergePlan`].
-pub(super) fn merge_rows(
-    attempt: &Attempt<'_>,
-    dml: &CompiledDml,
+pub(super) async fn merge_rows(
+    attempt: &mut Attempt<'_>,
+    write: TableWrite<'_>,
     rows: Vec<(Row, Diff)>,
-    table: &Shard,
-    arity: usize,
-    point: &ReadPoint,
     changed: &mut DmlChanges<'_>,
-) -> Result<()> {
-    let (state, _) = attempt.txn.snapshot().view(point);
+) -> Result<(), Failure> {
+    let (
+        TableWrite {
+            dml, item, point, ..
+        },
+        arity,
+    ) = (write, write.arity());
+    let state = Arc::clone(attempt.txn.statement_view(point).0);
+    let table = item
+        .shard()
+        .and_then(|shard| state.shard(shard))
+        .ok_or(Failure::CatalogMoved)?;
+    let firing = write.before_triggers();
+    let rows = match firing {
+        Some(_) => each_copy(rows).map(|row| (row, 1)).collect(),
+        None => rows,
+    };
     let mut inserted: Vec<Vec<(Row, Diff)>> = vec![vec![]; dml.clauses.len()];
     let mut hits = BTreeMap::new();
     for (row, diff) in rows {
@@ -55,19 +69,32 @@ pub(super) fn merge_rows(
         if hit > 1 && hit > table.read(CoveredBy::QueryPlan).copies_of(old.as_ref())?
             || pending.is_some_and(|pending| pending.has_changed(table.id(), &old))
         {
-            return Err(affected_twice());
+            return Err(affected_twice().into());
         }
-        match kind {
-            MergeKind::Update => {
-                changed.checks.add(CheckedRows::BeforeUpdate, &old);
+        let (event, checked) = match kind {
+            MergeKind::Update => (Event::Update, CheckedRows::BeforeUpdate),
+            MergeKind::Delete => (Event::Delete, CheckedRows::Deleted),
+            MergeKind::Insert | MergeKind::Nothing => return Err(unknown().into()),
+        };
+        changed.checks.add(checked, &old);
+        let mut change = RowChange {
+            event,
+            old: firing.map(|_| old.clone()),
+            new: event.has_new().then_some(new),
+        };
+        if let Some(firing) = firing {
+            // No trigger may see a row that a policy hides.
+            changed.checks.run(attempt, write.params, point).await?;
+            if !firing.before(attempt, &mut change).await? {
+                continue;
+            }
+        }
+        match change.new {
+            Some(new) => {
                 let new = changed.pass(CheckedRows::Updated, new)?;
                 changed.update(old, new, diff);
             }
-            MergeKind::Delete => {
-                changed.checks.add(CheckedRows::Deleted, &old);
-                changed.delete(old, diff);
-            }
-            MergeKind::Insert | MergeKind::Nothing => return Err(unknown()),
+            None => changed.delete(old, diff),
         }
     }
     if let Some(earlier) = &mut changed.touched {
@@ -76,7 +103,11 @@ pub(super) fn merge_rows(
     }
     for (clause, rows) in dml.clauses.iter().zip(inserted) {
         let catalog = Arc::clone(state.catalog());
-        for (row, diff) in draw_defaults(attempt, &clause.drawn, rows, point.ts, &catalog)? {
+        let mut rows = draw_defaults(attempt, &clause.drawn, rows, point.ts, &catalog)?;
+        if let Some(firing) = firing {
+            rows = before_rows(attempt, firing, DmlKind::Insert, rows, arity).await?;
+        }
+        for (row, diff) in rows {
             let row = changed.pass(CheckedRows::Inserted, row)?;
             changed.insert(row, diff);
         }
@@ -84,7 +115,7 @@ pub(super) fn merge_rows(
     Ok(())
 }
 
-fn affected_twice() -> SqlError {
+pub(super) fn affected_twice() -> SqlError {
     SqlError::new(
         SqlState::CARDINALITY_VIOLATION,
         "MERGE command cannot affect row a second time",

@@ -7,12 +7,12 @@
 
 mod touched;
 
-use crate::dml::DmlChanges;
+use crate::dml::{DmlChanges, TableWrite};
 use crate::prepare::block_in_place_if;
 use crate::query::{self, check_queues};
 use crate::sequence::written_numbers;
 use crate::transaction::claims::{WriteKind, claim};
-use catalog::Item;
+use catalog::triggers::Event;
 use optimizer::access::lookup::KEYS_MAX;
 use optimizer::optimize::bind_block;
 use plan::mfp::MfpScratch;
@@ -26,6 +26,7 @@ use session::registry::CancelHandle;
 use session::statement::compiled::{CompiledConflict, UpdatedRows};
 use session::statement::params::Params;
 use session::transaction::Transaction;
+use session::transaction::events::RowChange;
 use session::transaction::failure::Failure;
 use session::transaction::reads::Read;
 use session::transaction::row_access::{CoveredBy, RowAccess};
@@ -39,13 +40,17 @@ const INLINE_ROWS_MAX: usize = 1000;
 /// Adds the changes that an INSERT ... ON CONFLICT makes to its table.
 pub(super) async fn resolve_conflicts(
     attempt: &mut Attempt<'_>,
+    write: TableWrite<'_>,
     conflict: &CompiledConflict,
     rows: Vec<(Row, Diff)>,
-    item: &Item,
-    params: &Params,
-    point: &ReadPoint,
     changed: &mut DmlChanges<'_>,
 ) -> Result<(), Failure> {
+    let TableWrite {
+        item,
+        params,
+        point,
+        ..
+    } = write;
     let (state, ts) = attempt.txn.snapshot().view(point);
     let state = Arc::clone(state);
     let shard = item.shard().ok_or(Failure::CatalogMoved)?;
@@ -82,6 +87,20 @@ pub(super) async fn resolve_conflicts(
         changed.checks.run(attempt, params, point).await?;
         let calls = conflict.sequences.as_ref().map(|calls| (calls, item.id));
         update_stored(attempt, update, calls, &mut rows, params, point).await?;
+        if let Some(firing) = write.before_triggers() {
+            for row in &mut rows {
+                if row.new.is_none() {
+                    continue;
+                }
+                let mut change = RowChange {
+                    event: Event::Update,
+                    old: row.stored.clone(),
+                    new: row.new.take(),
+                };
+                let is_kept = firing.before(attempt, &mut change).await?;
+                row.new = change.new.filter(|_| is_kept);
+            }
+        }
         // As in PostgreSQL, rows that its WHERE refuses are locked, too.
         let refused = rows.iter().filter(|row| row.new.is_none());
         let refused: Vec<_> = refused
@@ -353,7 +372,7 @@ fn touch_all(touched: &mut TouchedKeys, arbiters: &[u32], table: &Shard, updates
     }
 }
 
-fn affected_twice() -> SqlError {
+pub(super) fn affected_twice() -> SqlError {
     SqlError::new(
         SqlState::CARDINALITY_VIOLATION,
         "ON CONFLICT DO UPDATE command cannot affect row a second time",

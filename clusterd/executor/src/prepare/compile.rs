@@ -2,6 +2,7 @@
 //! repeatedly.
 
 use catalog::Catalog;
+use catalog::triggers::Event;
 use fault_injection::Bug;
 use optimizer::optimize::{
     CatalogOracle, Definitions, Execution, SelectExec, SelectOptions, SelectPath, optimize_select,
@@ -11,11 +12,14 @@ use plan::scalar::Unmaterializable;
 use plan::{Finishing, Mir, ScalarExpr};
 use planner::Plan;
 use planner::mir::time::reads_time;
+use planner::plans::MergeKind;
 use planner::plans::PolicyCheck;
 use planner::plans::{
     ConflictPlan, Effect, QueryPlan, RecursionPlan, Returning, WritePlan, WrittenPlan,
 };
+use planner::routine::trigger::TableTriggers;
 use planner::statement::rights::Authorizer;
+use planner::statement::stages::{self, Stage};
 use planner::statement::{RowRules, SequenceCalls, is_session_relation};
 use repr::RoleId;
 use repr::error::Result;
@@ -262,7 +266,10 @@ impl<'a> Compiler<'a> {
                 for effect in &mut select.effects {
                     match effect {
                         Effect::Sleep(e) => self.resolve(e),
-                        Effect::SetConfig { .. } | Effect::ExportSnapshot | Effect::Lock(_) => {}
+                        Effect::SetConfig { .. }
+                        | Effect::ExportSnapshot
+                        | Effect::Lock(_)
+                        | Effect::Call { .. } => {}
                         Effect::Sequences(calls) => self.resolve_exprs(calls.exprs_mut()),
                         Effect::Steps(steps) => self.resolve_exprs(steps.exprs_mut()),
                     }
@@ -301,6 +308,13 @@ impl<'a> Compiler<'a> {
                 dml.links = self.has_foreign_keys(p.table);
                 dml.sequences = sequences;
                 dml.exec.depends_on.extend(p.views);
+                let update = p.on_conflict.as_ref().and_then(|on| on.update.as_ref());
+                match update {
+                    Some(update) => {
+                        self.triggers(&mut dml, &[Event::Insert, Event::Update], &update.assigned)?
+                    }
+                    None => self.triggers(&mut dml, &[Event::Insert], &[])?,
+                }
                 if let Some(conflict) = p.on_conflict {
                     dml.links |= self.is_referenced(p.table);
                     self.on_conflict(&mut dml, conflict)?;
@@ -319,23 +333,18 @@ impl<'a> Compiler<'a> {
                 let mut dml = self.dml(DmlKind::Update, p.table, p.rows, p.rules, p.returning)?;
                 self.policy_checks(&mut dml, p.checks)?;
                 dml.exec.depends_on.extend(p.views);
-                Compiled::Dml(Arc::new(CompiledDml {
-                    sequences,
-                    links,
-                    finds_locked: p.finds_locked,
-                    ..dml
-                }))
+                (dml.sequences, dml.links, dml.finds_locked) = (sequences, links, p.finds_locked);
+                self.triggers(&mut dml, &[Event::Update], &p.assigned)?;
+                Compiled::Dml(Arc::new(dml))
             }
             Plan::Write(WritePlan::Delete(p)) => {
                 let links = self.is_referenced(p.table);
                 let none = RowRules::default();
                 let mut dml = self.dml(DmlKind::Delete, p.table, p.rows, none, p.returning)?;
                 dml.exec.depends_on.extend(p.views);
-                Compiled::Dml(Arc::new(CompiledDml {
-                    links,
-                    finds_locked: p.finds_locked,
-                    ..dml
-                }))
+                (dml.links, dml.finds_locked) = (links, p.finds_locked);
+                self.triggers(&mut dml, &[Event::Delete], &[])?;
+                Compiled::Dml(Arc::new(dml))
             }
             Plan::Write(WritePlan::Merge(mut p)) => {
                 let drawn = p.clauses.iter_mut().flat_map(|clause| &mut clause.drawn);
@@ -348,6 +357,21 @@ impl<'a> Compiler<'a> {
                     .flat_map(SequenceCalls::exprs)
                     .any(ScalarExpr::contains_mz_now);
                 dml.sequences = sequences;
+                let kinds = [
+                    (MergeKind::Insert, Event::Insert),
+                    (MergeKind::Update, Event::Update),
+                    (MergeKind::Delete, Event::Delete),
+                ];
+                let named = kinds
+                    .into_iter()
+                    .filter(|(kind, _)| p.clauses.iter().any(|of| of.kind == *kind));
+                let assigned =
+                    Vec::from_iter(p.clauses.iter().flat_map(|of| &of.assigned).copied());
+                self.triggers(
+                    &mut dml,
+                    &Vec::from_iter(named.map(|(_, event)| event)),
+                    &assigned,
+                )?;
                 dml.clauses = p.clauses;
                 dml.links = self.has_foreign_keys(p.table) || self.is_referenced(p.table);
                 Compiled::Dml(Arc::new(dml))
@@ -419,6 +443,7 @@ impl<'a> Compiler<'a> {
             sequences: None,
             rules: Arc::new(rules),
             checks: vec![],
+            triggers: None,
             conflict: None,
             clauses: vec![],
             returning,
@@ -428,6 +453,28 @@ impl<'a> Compiler<'a> {
             now: None,
             setting_params: None,
         })
+    }
+
+    fn triggers(
+        &mut self,
+        dml: &mut CompiledDml,
+        events: &[Event],
+        assigned: &[usize],
+    ) -> Result<()> {
+        let (view, mode) = (self.values.view, self.values.firing);
+        let Some(table) = view.catalog.item(dml.table) else {
+            return Ok(());
+        };
+        dml.triggers = TableTriggers::plan(view, table, events, assigned, mode)?.map(Arc::new);
+        // A trigger may give any column another value.
+        if dml.kind != DmlKind::Delete && dml.triggers.as_ref().is_some_and(|of| of.change_rows()) {
+            let mut rules = RowRules::new(view.catalog, table, &|_| true)?;
+            self.resolve_exprs(rules.exprs_mut());
+            dml.rules = Arc::new(rules);
+            dml.links |= self.has_foreign_keys(dml.table)
+                || events.contains(&Event::Update) && self.is_referenced(dml.table);
+        }
+        Ok(())
     }
 
     fn policy_checks(&mut self, dml: &mut CompiledDml, checks: Vec<PolicyCheck>) -> Result<()> {
@@ -454,7 +501,7 @@ impl<'a> Compiler<'a> {
             let exec = self.select(plan.rows, finishing, None)?;
             sequences = self.called(plan.sequences);
             update = Some(match sequences {
-                Some(_) => UpdatedRows::Query(exec),
+                Some(_) => UpdatedRows::Query(Box::new(exec)),
                 None => UpdatedRows::new(exec),
             });
         }
@@ -466,8 +513,34 @@ impl<'a> Compiler<'a> {
         Ok(())
     }
 
-    /// Optimizes a query. Also returns the relations that it names.
+    /// Optimizes a query, and its stages.
     fn select(
+        &mut self,
+        mut mir: Mir,
+        finishing: Finishing,
+        rows_max: Option<ScalarExpr>,
+    ) -> Result<SelectExec> {
+        let stages = stages::split(&mut mir)?;
+        let mut exec = self.optimize(mir, finishing, rows_max)?;
+        for Stage {
+            input,
+            mut steps,
+            relation,
+        } in stages
+        {
+            self.resolve_exprs(steps.exprs_mut());
+            let input = self.optimize(input, Finishing::trivial(steps.width), None)?;
+            exec.depends_on.extend(&input.depends_on);
+            exec.stages.push(Stage {
+                input,
+                steps,
+                relation,
+            });
+        }
+        Ok(exec)
+    }
+
+    fn optimize(
         &mut self,
         mut mir: Mir,
         finishing: Finishing,

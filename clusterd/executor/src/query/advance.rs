@@ -98,7 +98,7 @@ async fn repeat(
         answer: _,
         repetition,
     } = query;
-    if *settings_hash != attempt.context.hash {
+    if *settings_hash != attempt.context.hash || exec.calls_routines() {
         return Err(SqlError::conflict().into());
     }
     let on_tables = match repetition {

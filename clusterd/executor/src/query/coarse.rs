@@ -43,6 +43,7 @@ impl<'a> CoarseQuery<'a> {
                 SelectPath::Batch { .. } | SelectPath::Peek { .. }
             )
             && !exec.shards.is_empty()
+            && !exec.calls_routines()
             && checks_reads(txn)
             && !txn.status().is_read_committed()
             && txn.current().pending().is_none()

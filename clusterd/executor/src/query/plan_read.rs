@@ -16,6 +16,7 @@ use batch_executor::Answer;
 use introspection::request_reports;
 use node::lead::{PeekRequest, TransientQuery};
 use optimizer::optimize::{BoundPath, QueryInputs, SelectExec, SelectPath};
+use plan::routine::answers::CallResults;
 use plan::{Dataflow, Finishing, Mfp, Mir};
 use protocol::monitoring::Wait;
 use repr::error::ErrorKind;
@@ -46,10 +47,25 @@ impl PlanRead<'_> {
         attempt: &mut Attempt<'_>,
         params: &Params,
     ) -> Result<Answer, Failure> {
+        if self.exec.calls_routines() {
+            return self.rows_with_calls(attempt, params).await;
+        }
+        self.rows_of_path(attempt, params, None).await
+    }
+
+    /// `results` are those of the routines that the path calls.
+    pub(super) async fn rows_of_path(
+        &self,
+        attempt: &mut Attempt<'_>,
+        params: &Params,
+        results: Option<&Arc<CallResults>>,
+    ) -> Result<Answer, Failure> {
         let PlanRead {
             exec, point, as_of, ..
         } = *self;
-        if let Some(rows) = self.look_up_in_index(attempt, params) {
+        if results.is_none()
+            && let Some(rows) = self.look_up_in_index(attempt, params)
+        {
             return Ok(Answer::Memory(rows));
         }
         let watched = read_set::watch_indexes(attempt.txn, exec, point)
@@ -77,7 +93,8 @@ impl PlanRead<'_> {
             }
             BoundPath::Batch { mir, inputs } => {
                 let visits = watched.as_ref().map(|(_, visits)| visits);
-                let rows = Box::pin(self.interpret(attempt, &mir, &inputs, &view, visits)).await;
+                let rows =
+                    Box::pin(self.interpret(attempt, &mir, &inputs, &view, visits, results)).await;
                 if let Some((scope, visits)) = watched {
                     read_set::narrow(attempt.txn, scope, visits);
                 }
@@ -119,6 +136,7 @@ impl PlanRead<'_> {
         inputs: &QueryInputs,
         view: &TableView,
         visits: Option<&IndexReads>,
+        results: Option<&Arc<CallResults>>,
     ) -> Result<Answer, Failure> {
         let PlanRead {
             exec,
@@ -143,6 +161,7 @@ impl PlanRead<'_> {
             budget,
             demand: budget.demand(wanted, finishing),
             visits,
+            results,
             work_rows_max: budget.work_rows_max,
             stops_at: speculation::locks_due_at(attempt),
         };
@@ -169,7 +188,7 @@ impl PlanRead<'_> {
                 return Err(read_failure(attempt, read, error, exec, point, as_of).await);
             }
         };
-        let may_retry = budget.has_clusters && as_of.is_none();
+        let may_retry = budget.has_clusters && as_of.is_none() && !exec.calls_routines();
         if !(may_retry && may_fit_a_cluster(attempt.context, attempt.txn, exec, point)) {
             return Err(too_large.into());
         }

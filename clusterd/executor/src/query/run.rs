@@ -15,12 +15,15 @@ use fault_injection::Bug;
 use host::Instant;
 use optimizer::optimize::{Execution, QueryInputs};
 use plan::mir::Id;
+use plan::routine::answers::CallResults;
+use plan::scalar::EvalCtx;
 use plan::{Mir, eval};
 use repr::error::{ErrorKind, Result};
 use repr::{SqlError, SqlState, Timestamp};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::cost::{is_cheap, is_small};
+use std::sync::Arc;
 
 /// Rows that a query may read, join or sort without `block_in_place`: about a millisecond of work.
 pub(super) const INLINE_ROWS: u64 = 10_000;
@@ -38,6 +41,8 @@ pub(super) struct QueryRun<'a> {
     pub budget: &'a Budget,
     pub demand: OutputSpec<'a>,
     pub visits: Option<&'a IndexReads>,
+    /// The results so far of the routines that the plan calls.
+    pub results: Option<&'a Arc<CallResults>>,
     /// See [`batch_executor::Limits::work_rows_max`].
     pub work_rows_max: u64,
     /// The query fails at this time, so that its caller can do something urgent and run it again.
@@ -153,7 +158,10 @@ impl QueryRun<'_> {
         is_inline: bool,
     ) -> Result<Answer> {
         let QueryRun { mir, budget, .. } = *self;
-        let ctx = attempt.context.eval_context(self.view.state.catalog());
+        let ctx = EvalCtx {
+            call_results: self.results.cloned(),
+            ..attempt.context.eval_context(self.view.state.catalog())
+        };
         let check = || {
             if self.has_to_stop(attempt) {
                 return Err(SqlError::conflict());

@@ -44,6 +44,8 @@ fn rehearse(calls: &Calls<'_>, expr: &ScalarExpr, row: &Row, count: &mut impl Fn
     let evaluate = || value_of(expr, row, &calls.ctx);
     while let Err(SequenceCall::Next { sequence }) = calls.answers.evaluate(evaluate) {
         count(GlobalId(u64::from(sequence)));
-        calls.answers.answer(Some(1));
+        calls
+            .answers
+            .answer(Row::pack_slice(&[repr::Datum::Int64(1)]));
     }
 }

@@ -105,9 +105,11 @@ fn error(attempt: &Attempt<'_>, shard: ShardId, kind: ConflictKind) -> SqlError 
     let state = env.storage().view();
     locks::metrics(env).count_conflict(&state, shard, label);
     let table = table_name(&state, shard);
-    let error = SqlError::conflict().with_detail(format!(
-        "Conflict on table \"{table}\" ({label}): another transaction has {what}."
-    ));
+    let error = SqlError::conflict()
+        .with_detail(format!(
+            "Conflict on table \"{table}\" ({label}): another transaction has {what}."
+        ))
+        .with_cause(repr::error::Cause::Conflict(shard));
     if attempt.txn.status().is_read_committed() {
         error
     } else {

@@ -1,7 +1,5 @@
-//! Carries out the actions of foreign keys, and checks the keys.
+//! Checks the keys of foreign keys.
 //! [`session::transaction::references`] explains what is noted, and why.
-
-mod actions;
 
 use crate::transaction::claims::{LOCKS_MAX, identifies_rows};
 use crate::transaction::rejection::{self, values_text};
@@ -23,21 +21,12 @@ use session::transaction::references::noted::FirstUses;
 use session::transaction::references::{DeferredKeys, KEYS_LISTED_MAX, Name, ROWS_PER_CHECK, Side};
 use session::transaction::row_access::{CoveredBy, RowAccess};
 use state::Outcome;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use table_engine::shard::KeySpace;
 
 /// Approximate memory of a key that waits for the end of its statement.
 const NOTED_KEY_BYTES: usize = 96;
-
-/// Ends a statement: carries out the actions of foreign keys and checks the keys that the
-/// statement has referred to or removed.
-pub fn settle_references(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<()> {
-    match attempt.txn.references().noted().count() {
-        0 => Ok(()),
-        count if count > KEYS_LISTED_MAX => host::block_in_place(|| settle(attempt, point)),
-        _ => settle(attempt, point),
-    }
-}
 
 /// Notes the keys of one chunk of a load. Keys that are valid whatever else the statement does are
 /// settled at once, so that they do not fill the memory.
@@ -99,27 +88,11 @@ pub(super) fn note_chunk(
     attempt.txn.reserve(attempt.memory, 0, noted_bytes)
 }
 
-fn settle(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<()> {
-    let mut owed: BTreeMap<(Side, Name), Vec<Row>> = BTreeMap::new();
-    let noted = attempt.txn.references().noted();
-    let written = if noted.removed.is_empty() {
-        BTreeMap::new()
-    } else {
-        noted.referenced.clone()
-    };
-    // Actions write rows, which may lead to further actions.
-    while attempt.txn.references().noted().count() > 0 {
-        check_own_removals(attempt, &written, point)?;
-        let noted = attempt.txn.references_mut().take_noted();
-        for (name, keys) in noted.referenced {
-            let owed = owed.entry((Side::Referenced, name)).or_default();
-            owed.extend(keys.in_order());
-        }
-        for (name, keys) in noted.removed {
-            let left = actions::run_action(attempt, name, keys, point)?;
-            owed.entry((Side::Removed, name)).or_default().extend(left);
-        }
-    }
+pub(crate) fn check_owed(
+    attempt: &mut Attempt<'_>,
+    owed: BTreeMap<(Side, Name), Vec<Row>>,
+    point: &ReadPoint,
+) -> Result<()> {
     let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     for ((side, name), keys) in owed {
         let Some(link) = Link::named(&catalog, name) else {
@@ -142,17 +115,7 @@ fn settle(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<()> {
     Ok(())
 }
 
-/// Checks the keys that were left to COMMIT.
-pub fn settle_deferred(attempt: &mut Attempt<'_>) -> Result<()> {
-    let Some(point) = attempt.txn.snapshot().read_point().cloned() else {
-        return Ok(());
-    };
-    settle_references(attempt, &point)?;
-    let deferred = attempt.txn.references_mut().take_deferred();
-    check_deferred(attempt, deferred, &point)
-}
-
-fn check_deferred(
+pub(crate) fn check_deferred(
     attempt: &mut Attempt<'_>,
     deferred: DeferredKeys,
     point: &ReadPoint,
@@ -342,7 +305,7 @@ fn missing_parent(
 
 /// The error for a removed key that `row` refers to. It tells the client that the row exists, so
 /// that is a read.
-fn remaining_child(
+pub(crate) fn remaining_child(
     context: &Context,
     txn: &mut Transaction,
     link: &Link<'_>,
@@ -350,14 +313,43 @@ fn remaining_child(
     row: &Row,
 ) -> SqlError {
     if !Bug::FailedReadsUnchecked.is_active() {
-        actions::read_children(txn, link, [row]);
+        read_children(txn, link, [row]);
     }
     dangling(context, link, key, Side::Removed)
 }
 
+/// Makes the commit depend on rows of the referencing table.
+pub(crate) fn read_children<'r>(
+    txn: &mut Transaction,
+    link: &Link<'_>,
+    rows: impl IntoIterator<Item = &'r Row>,
+) {
+    if !txn.records_reads() {
+        return;
+    }
+    let shard = link.child_table.shard;
+    let spaces = KeySpace::of_table(link.child_table).unwrap_or_default();
+    let mut keys = BTreeSet::new();
+    for row in rows {
+        let key = spaces.iter().zip(0..).find_map(|(space, number)| {
+            let key = space.key(row.as_ref())?;
+            Some((number, key))
+        });
+        match key {
+            Some(key) if keys.len() < KEYS_LISTED_MAX => keys.insert(key),
+            Some(_) | None => {
+                txn.read(Read::Table(shard));
+                return;
+            }
+        };
+    }
+    keys.into_iter()
+        .for_each(|(space, key)| txn.read(Read::Key { shard, space, key }));
+}
+
 /// Refuses rows that refer to a key which their own statement removes, also by a cascade. The
 /// action of the foreign key would change or delete them right after they were reported as written.
-fn check_own_removals(
+pub(crate) fn check_own_removals(
     attempt: &Attempt<'_>,
     written: &BTreeMap<Name, FirstUses>,
     point: &ReadPoint,
@@ -440,7 +432,7 @@ fn depend_on(
 
 /// Notes a key that the transaction refers to or removes, for its commit and its locks. Returns
 /// whether the key is newly listed.
-fn use_key(
+pub(crate) fn use_key(
     txn: &mut Transaction,
     side: Side,
     link: &Link<'_>,

@@ -36,7 +36,9 @@ pub enum RefreshError {
 
 /// Moves to a state of this node that includes all grants of the session's locks.
 pub(crate) fn refresh(attempt: &mut Attempt<'_>, latest: ReadPoint) -> Result<(), RefreshError> {
-    attempt.durable_locks_mut().note_advance();
+    if !attempt.calls().is_pinned() {
+        attempt.durable_locks_mut().note_advance();
+    }
     move_to(attempt, latest)?;
     attempt.held_locks_mut().note_advance();
     Ok(())
@@ -45,7 +47,11 @@ pub(crate) fn refresh(attempt: &mut Attempt<'_>, latest: ReadPoint) -> Result<()
 /// Called before each statement. A block stays while a speculation has assumptions, because their
 /// validation checks its reads.
 pub async fn refresh_if_read_committed(attempt: &mut Attempt<'_>) -> Result<()> {
-    if attempt.txn.status().is_read_committed() && !speculation::needs_validation(attempt) {
+    let is_kept = attempt.calls().is_pinned() || attempt.calls().is_stable();
+    if attempt.txn.status().is_read_committed()
+        && !is_kept
+        && !speculation::needs_validation(attempt)
+    {
         let known = shared_read_point(attempt).or_else(|| speculation::assumed_state(attempt));
         let point = match known {
             Some(point) => point,
@@ -65,13 +71,14 @@ pub async fn refresh_if_read_committed(attempt: &mut Attempt<'_>) -> Result<()> 
 }
 
 fn move_to(attempt: &mut Attempt<'_>, mut new: ReadPoint) -> Result<(), RefreshError> {
+    let is_pinned = attempt.calls().is_pinned();
     let txn = &mut *attempt.txn;
     depend_on_changed_names(txn, &attempt.context.database, &new);
     let Some(old) = txn.snapshot().read_point().filter(|old| old.ts < new.ts) else {
         txn.snapshot_mut().confirm_with(&new);
         return Ok(());
     };
-    if !txn.may_write() && !txn.status().is_read_committed() {
+    if is_pinned || !txn.may_write() && !txn.status().is_read_committed() {
         return Err(RefreshError::Other);
     }
     let version = old.state.catalog().version;

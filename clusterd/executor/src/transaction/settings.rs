@@ -2,11 +2,13 @@
 
 use crate::transaction::block::set_mode;
 use repr::error::Result;
+use repr::{Notice, SqlError, SqlState};
 use session::Attempt;
 use session::adapter::Adapter;
 use session::context::Context;
 use session::rights::{check_becomes, is_identity};
 use session::settings::is_transaction_mode;
+use session::settings::routine::REPLICATION_ROLE;
 
 pub fn set_and_report(
     attempt: &mut Attempt<'_>,
@@ -18,6 +20,7 @@ pub fn set_and_report(
         return set_mode(attempt.context, attempt.txn, name, value);
     }
     let before = attempt.context.settings.reported();
+    check_may_change(attempt.context, name)?;
     if is_identity(name) {
         check_becomes(attempt, name, value)?;
     }
@@ -26,10 +29,23 @@ pub fn set_and_report(
         return attempt.context.settings.check(name, value).map(drop);
     }
     attempt.context.settings.set(name, value, local)?;
+    if name.eq_ignore_ascii_case(REPLICATION_ROLE) {
+        follow_replication_role(attempt, value, local);
+    }
     if is_identity(name) {
         follow_identity(attempt.adapter, attempt.context, name, local)?;
     }
     attempt.report_changes(&before);
+    Ok(())
+}
+
+/// # Errors
+/// 42501 for the role, while a routine runs as its owner.
+pub fn check_may_change(context: &Context, name: &str) -> Result<()> {
+    if is_identity(name) && context.settings.definer().is_some() {
+        let message = format!("cannot set parameter \"{name}\" within security-definer function");
+        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+    }
     Ok(())
 }
 
@@ -44,9 +60,31 @@ pub fn follow_identity(
         context.settings.set("role", "none", local)?;
     }
     let state = adapter.env().storage().view();
-    let role = state.catalog().role_by_name(context.role());
+    let role = state
+        .catalog()
+        .role_by_name(context.settings.session_acts_as());
     let is_superuser = role.is_some_and(|role| role.superuser);
     context.note_role(state.catalog());
     context.settings.set_superuser(is_superuser, local);
     Ok(())
+}
+
+/// Any role may set it, but only a superuser can keep triggers from firing.
+fn follow_replication_role(attempt: &mut Attempt<'_>, value: &str, local: bool) {
+    let state = attempt.adapter.env().storage().view();
+    let is_superuser = state
+        .catalog()
+        .role_by_name(attempt.context.role())
+        .is_some_and(|role| role.superuser);
+    attempt
+        .context
+        .settings
+        .note_replication_role(is_superuser, local);
+    if !is_superuser && value.eq_ignore_ascii_case("replica") {
+        let message =
+            format!("{REPLICATION_ROLE} has no effect, because only a superuser may change it");
+        attempt
+            .messages
+            .notice(Notice::warning(SqlState::INSUFFICIENT_PRIVILEGE, message));
+    }
 }

@@ -160,13 +160,16 @@ pub(crate) async fn planning_point(
         None if !needs_read_point(statement) || Bug::PlansWithStaleCatalog.is_active() => {
             Ok(latest_state(attempt.adapter))
         }
-        None => {
-            let may_assume = is_query_or_write(statement);
-            match may_assume.then(|| speculation::assumed_state(attempt)) {
-                Some(Some(point)) => Ok(point),
-                Some(None) | None => barrier_point(attempt).await,
-            }
-        }
+        None if is_query_or_write(statement) => query_planning_point(attempt).await,
+        None => barrier_point(attempt).await,
+    }
+}
+
+/// The same for a query, in a transaction that has no read point yet.
+pub(crate) async fn query_planning_point(attempt: &mut Attempt<'_>) -> Result<ReadPoint> {
+    match speculation::assumed_state(attempt) {
+        Some(point) => Ok(point),
+        None => barrier_point(attempt).await,
     }
 }
 

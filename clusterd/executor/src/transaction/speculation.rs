@@ -381,8 +381,8 @@ pub fn close(attempt: &mut Attempt<'_>) {
     };
     attempt.txn.current_mut().set_speculative(false);
     let mark = speculation.start().block.as_ref();
-    if mark.is_some_and(|mark| !attempt.txn.is_newest(mark)) {
-        // The savepoint of an exception handler lies above that of the speculation.
+    if mark.is_some_and(|mark| !attempt.txn.is_newest(mark) || attempt.calls().depth() > 0) {
+        // The savepoints and the reads of a running routine lie above those of the speculation.
         speculation.end();
         attempt.request_mut().set_speculation(speculation);
     } else if let Some(mark) = speculation.take_block_mark() {
@@ -404,6 +404,7 @@ pub fn validate_by_commit(attempt: &mut Attempt<'_>) -> bool {
     };
     // A large commit waits for its locks, and not in the order of the statements.
     if !txn.has_effects()
+        || txn.deferred_events().count() > 0
         || !super::commit::is_small(txn)
         || txn.status().is_read_committed()
         || txn.depends_on_catalog()

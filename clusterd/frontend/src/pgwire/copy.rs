@@ -43,7 +43,7 @@ impl Connection {
                 Err(ended) => Ok(Err(ended)),
                 Ok(received) => {
                     received?;
-                    finish_copy(&mut self.session, copy).await.map(Ok)
+                    finish_copy(&mut self.session.attempt(), copy).await.map(Ok)
                 }
             }
         };

@@ -7,14 +7,16 @@ use crate::run::retry::{self, QUEUED_RETRIES_MAX, Retry, Retryable};
 use crate::run::rollback::rollback_block;
 use executor::notify::{begin_to_listen, settle_listening};
 use executor::query::advance::{advance, check_passed_changes};
+use executor::referential::settle_deferred;
 use executor::transaction::block::{begin_chained, check_begun, end_single_statement, modes};
 use executor::transaction::commit::send_transaction;
 use executor::transaction::conflict;
-use executor::transaction::references::settle_deferred;
 use executor::transaction::temporary::empty_temporary_tables;
+use executor::trigger::after::{Due, fire_deferred};
 use repr::{ShardId, SqlState};
 use session::Attempt;
 use session::adapter::fair::{ContentionKey, QueueWaitOutcome};
+use session::limits::statement_limits;
 
 use repr::error::Result;
 use session::Session;
@@ -31,20 +33,29 @@ pub async fn finish_pipeline(session: &mut Session) -> Result<()> {
     let done = if failed {
         Ok(())
     } else {
-        commit_or_error(session).await
+        commit_or_error(&mut session.attempt()).await
     };
     session.end_block(!failed && done.is_ok());
     done
 }
 
-pub(crate) async fn commit_or_error(session: &mut Session) -> Result<()> {
-    let listening = session.txn_mut().take_listening();
-    if listening.is_empty() {
-        return commit(session).await.map_err(Failure::into_error);
+pub(crate) async fn commit_or_error(attempt: &mut Attempt<'_>) -> Result<()> {
+    if attempt.txn.deferred_events().count() > 0 {
+        let guard = statement_limits(attempt);
+        let fired = async {
+            fire_deferred(attempt, Due::All)
+                .await
+                .map_err(Failure::into_error)
+        };
+        guard.run(Box::pin(fired)).await?;
     }
-    let begun = Box::pin(begin_to_listen(&mut session.attempt(), &listening)).await?;
-    let done = commit(session).await.map_err(Failure::into_error);
-    settle_listening(&mut session.attempt(), &listening, begun, done.is_ok());
+    let listening = attempt.txn.take_listening();
+    if listening.is_empty() {
+        return commit(attempt).await.map_err(Failure::into_error);
+    }
+    let begun = Box::pin(begin_to_listen(attempt, &listening)).await?;
+    let done = commit(attempt).await.map_err(Failure::into_error);
+    settle_listening(attempt, &listening, begun, done.is_ok());
     done
 }
 
@@ -57,7 +68,7 @@ pub(crate) async fn commit_block(session: &mut Session, chain: bool) -> Result<O
         return rollback_block(session, chain);
     }
     let next = chain.then(|| modes(session.context(), session.txn()));
-    let done = commit_or_error(session).await;
+    let done = commit_or_error(&mut session.attempt()).await;
     session.end_block(done.is_ok());
     done?;
     begin_chained(&mut session.attempt(), next)?;
@@ -65,30 +76,28 @@ pub(crate) async fn commit_block(session: &mut Session, chain: bool) -> Result<O
 }
 
 /// Proposes the transaction's effects to the log. Without effects there is nothing to commit.
-pub(crate) async fn commit(session: &mut Session) -> Result<(), Failure> {
-    let mut attempt = session.attempt();
+pub(crate) async fn commit(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
     if attempt.txn.status().is_block() {
         attempt.txn.end_savepoints();
     }
     attempt.txn.settle_queue_reads();
     if attempt.txn.has_effects() {
-        empty_temporary_tables(&mut attempt)?;
+        empty_temporary_tables(attempt)?;
     }
     if !attempt.txn.has_effects() {
-        return commit_without_effects(&mut attempt).await;
+        return commit_without_effects(attempt).await;
     }
-    settle_deferred(&mut attempt)?;
-    notice_changed_rights(&mut attempt);
+    settle_deferred(attempt).await?;
+    notice_changed_rights(attempt);
     let txn = &*attempt.txn;
     let is_single = txn.status().is_single();
     if is_single && txn.catalog_changes().history().count() == 0
         || !txn.depends_on_catalog() && !txn.reads().has_repeatable()
     {
-        return send_transaction(&mut attempt).await;
+        return send_transaction(attempt).await;
     }
-    drop(attempt);
     let mut commit = RevalidatingCommit::default();
-    let committed = Box::pin(retry::run(session, &mut commit)).await;
+    let committed = Box::pin(retry::run(attempt, &mut commit)).await;
     committed.map_err(|error| {
         if is_single && error.sqlstate == SqlState::SERIALIZATION_FAILURE {
             // A single statement can still run again as a whole.
@@ -104,7 +113,7 @@ pub(crate) async fn commit(session: &mut Session) -> Result<(), Failure> {
 pub(super) async fn commit_once(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
     attempt.txn.end_savepoints();
     empty_temporary_tables(attempt)?;
-    settle_deferred(attempt)?;
+    settle_deferred(attempt).await?;
     send_transaction(attempt).await
 }
 
@@ -143,36 +152,36 @@ struct RevalidatingCommit {
     lost: Option<ReadConflict>,
 }
 
-impl Retryable for &mut RevalidatingCommit {
+impl<'s> Retryable<Attempt<'s>> for &mut RevalidatingCommit {
     type Output = ();
 
     async fn attempt(
         &mut self,
-        session: &mut Session,
+        attempt: &mut Attempt<'s>,
         _: Option<QueueWaitOutcome>,
     ) -> Result<(), Failure> {
         if let Some(shard) = self.changed.take() {
-            let advanced = advance(&mut session.attempt()).await;
-            advanced.map_err(|why| conflict::at_statement(&session.attempt(), shard, why))?;
+            let advanced = advance(attempt).await;
+            advanced.map_err(|why| conflict::at_statement(attempt, shard, why))?;
         } else if self.gates == 0
-            && let Some(shard) = outdated_table(&session.attempt())
+            && let Some(shard) = outdated_table(attempt)
         {
             return Err(Failure::Locking(LockRetry::Changed(shard)));
         }
-        if session.txn().depends_on_catalog() {
-            if self.turns == 0 && session.adapter().fair().is_queued(ContentionKey::CATALOG) {
+        if attempt.txn.depends_on_catalog() {
+            if self.turns == 0 && attempt.adapter.fair().is_queued(ContentionKey::CATALOG) {
                 return Err(Failure::Queued(ContentionKey::CATALOG));
             }
-            let version = session.adapter().env().storage().view().catalog().version;
-            if self.turns > 0 || version != session.txn().catalog_version() {
-                plan_again(&mut session.attempt()).await?;
+            let version = attempt.adapter.env().storage().view().catalog().version;
+            if self.turns > 0 || version != attempt.txn.catalog_version() {
+                plan_again(attempt).await?;
             }
         }
-        self.kept = session.txn().copy_for_retry();
-        send_transaction(&mut session.attempt()).await
+        self.kept = attempt.txn.copy_for_retry();
+        send_transaction(attempt).await
     }
 
-    fn discard(&mut self, session: &mut Session, failure: Failure) -> Result<Retry> {
+    fn discard(&mut self, attempt: &mut Attempt<'s>, failure: Failure) -> Result<Retry> {
         if let Failure::Conflict(lost) = failure {
             self.lost = Some(lost);
         }
@@ -181,7 +190,7 @@ impl Retryable for &mut RevalidatingCommit {
             (Failure::Queued(_), _) => None,
             (Failure::Locking(LockRetry::Changed(shard)), _) => Some(shard),
             (Failure::Conflict(lost), Some(kept)) if self.turns < QUEUED_RETRIES_MAX => {
-                *session.txn_mut() = kept;
+                *attempt.txn = kept;
                 lost.table
             }
             (failure, _) => return Err(failure.into_error()),
@@ -193,9 +202,9 @@ impl Retryable for &mut RevalidatingCommit {
                 joins_round: false,
             });
         };
-        let tables = session.txn().reads().repeatable_tables();
+        let tables = attempt.txn.reads().repeatable_tables();
         if !tables.contains(&shard) || self.gates == GATES_MAX {
-            return Err(conflict::at_commit(&session.attempt(), shard));
+            return Err(conflict::at_commit(attempt, shard));
         }
         self.changed = Some(shard);
         // The reads of the repetition may be so narrow that no writer has to wait.

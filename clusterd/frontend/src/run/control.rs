@@ -3,6 +3,7 @@
 use crate::run;
 use crate::run::commit::commit_block;
 use crate::run::execute::Start;
+use crate::run::nested::not_in_routine;
 use crate::run::replay::remember_failure;
 use crate::run::rollback::{prepare_transaction, roll_back_to, rollback_block};
 use crate::run::statement::run_with_retries;
@@ -12,7 +13,7 @@ use executor::prepare::named::execute_arguments;
 use executor::prepare::prepare_statement;
 use executor::transaction::block::{self, set_mode, set_transaction};
 use executor::transaction::savepoint::{release_savepoint, set_savepoint};
-use executor::transaction::settings::{follow_identity, set_and_report};
+use executor::transaction::settings::{check_may_change, follow_identity, set_and_report};
 use executor::transaction::snapshot::new_point;
 use plan::ScalarExpr;
 use planner::Plan;
@@ -35,17 +36,44 @@ use std::sync::Arc;
 use syntax::ast::clauses::Clauses;
 use syntax::ast::{Discard, SetValue, Statement};
 
+/// Runs a control statement of the client.
 pub(crate) async fn run_control(
     session: &mut Session,
     prepared: &Arc<Prepared>,
     params: &Params,
 ) -> Result<Output, Failure> {
+    let Some(Plan::Control(plan)) = prepared.compiled.plan() else {
+        return run_in_transaction(&mut session.attempt(), prepared).await;
+    };
+    let done = match plan {
+        ControlPlan::Begin { modes, tag } => {
+            let begun = block::begin(&mut session.attempt(), modes);
+            begun.map(|()| Output::Complete((*tag).to_owned()))
+        }
+        ControlPlan::Commit { chain } => commit_block(session, *chain).await,
+        ControlPlan::Rollback { chain } => rollback_block(session, *chain),
+        ControlPlan::Savepoint { name } => set_savepoint(&mut session.attempt(), name),
+        ControlPlan::ReleaseSavepoint { name } => release_savepoint(&mut session.attempt(), name),
+        ControlPlan::RollbackTo { name } => roll_back_to(session, name),
+        ControlPlan::PrepareTransaction => prepare_transaction(session),
+        ControlPlan::Execute { name, args } => {
+            return execute_named(session, name, args, params).await;
+        }
+        ControlPlan::Discard(Discard::All) => return Box::pin(discard_all(session)).await,
+        _ => return Box::pin(run_in_transaction(&mut session.attempt(), prepared)).await,
+    };
+    Ok(done?)
+}
+
+/// Runs a control statement that leaves the transaction and the portals as they are.
+pub(super) async fn run_in_transaction(
+    attempt: &mut Attempt<'_>,
+    prepared: &Prepared,
+) -> Result<Output, Failure> {
     let plan = match prepared.compiled.plan() {
         Some(Plan::Control(plan)) => plan,
         Some(Plan::NoOp { tag, .. }) if tag.is_empty() => return Ok(Output::Empty),
-        Some(Plan::NoOp { tag, notices }) => {
-            return Ok(no_op(session.messages_mut(), tag, notices));
-        }
+        Some(Plan::NoOp { tag, notices }) => return Ok(no_op(attempt.messages, tag, notices)),
         Some(Plan::Query(_) | Plan::Write(_) | Plan::Ddl(_) | Plan::Admin(_)) | None => {
             return Err(SqlError::internal("a statement was taken for a control statement").into());
         }
@@ -54,29 +82,18 @@ pub(crate) async fn run_control(
         && is_identity(name)
     {
         // The role may have been made, or changed, on another node.
-        let attempt = session.attempt();
         new_point(attempt.adapter, attempt.context, attempt.messages).await?;
     }
     let done = match plan {
-        ControlPlan::Begin { modes, tag } => {
-            let begun = block::begin(&mut session.attempt(), modes);
-            begun.map(|()| Output::Complete((*tag).to_owned()))
-        }
-        ControlPlan::Commit { chain } => commit_block(session, *chain).await,
-        ControlPlan::Rollback { chain } => rollback_block(session, *chain),
-        ControlPlan::SetTransaction { modes, scope } => {
-            set_transaction(&mut session.attempt(), modes, *scope)
-        }
+        ControlPlan::SetTransaction { modes, scope } => set_transaction(attempt, modes, *scope),
         ControlPlan::SetVariable { name, value, local } => {
-            set_variable(&mut session.attempt(), name, value, *local)
+            set_variable(attempt, name, value, *local)
         }
-        ControlPlan::ResetVariable { name } => {
-            reset_variable(&mut session.attempt(), name.as_deref())
-        }
-        ControlPlan::ShowVariable { name } => show_variable(session.context(), name, prepared),
-        ControlPlan::ShowAll => Ok(show_all(session.context(), prepared)),
+        ControlPlan::ResetVariable { name } => reset_variable(attempt, name.as_deref()),
+        ControlPlan::ShowVariable { name } => show_variable(attempt.context, name, prepared),
+        ControlPlan::ShowAll => Ok(show_all(attempt.context, prepared)),
         ControlPlan::Prepare(prepare) => {
-            session.statements().check_new(&prepare.name)?;
+            attempt.statements().check_new(&prepare.name)?;
             let declared = prepare.declared.clone();
             let source = Source::new(
                 Arc::clone(&prepare.statement),
@@ -84,46 +101,52 @@ pub(crate) async fn run_control(
                 &prepare.text,
                 declared,
             );
-            let statement = prepare_statement(&mut session.attempt(), source, true).await?;
+            let statement = prepare_statement(attempt, source, true).await?;
             let made = StatementOrigin {
-                at: session.adapter().now(),
+                at: attempt.adapter.now(),
                 by: Some(Arc::clone(&prepared.source.text)),
             };
-            let name = prepare.name.clone();
-            let kept = Arc::clone(session.kept());
-            session.statements_mut().add(name, statement, made, &kept)?;
+            let (name, kept) = (prepare.name.clone(), Arc::clone(attempt.kept()));
+            attempt.calls_mut().note_lasting_effect();
+            attempt.statements_mut().add(name, statement, made, &kept)?;
             Ok(Output::Complete("PREPARE".to_owned()))
         }
-        ControlPlan::Execute { name, args } => {
-            return execute_named(session, name, args, params).await;
-        }
         ControlPlan::Deallocate { name } => {
-            deallocate_named(session.statements_mut(), name.as_deref())
+            attempt.calls_mut().note_lasting_effect();
+            deallocate_named(attempt.statements_mut(), name.as_deref())
         }
-        ControlPlan::Discard(what) => return Box::pin(discard(session, *what)).await,
-        ControlPlan::Fetch(fetch) => crate::run::cursor::fetch(&mut session.attempt(), fetch).await,
-        ControlPlan::Close { name } => session.cursors_mut().close(name.as_deref()),
-        ControlPlan::Savepoint { name } => set_savepoint(&mut session.attempt(), name),
-        ControlPlan::ReleaseSavepoint { name } => release_savepoint(&mut session.attempt(), name),
-        ControlPlan::RollbackTo { name } => roll_back_to(session, name),
-        ControlPlan::PrepareTransaction => prepare_transaction(session),
+        ControlPlan::Discard(Discard::Plans) => Ok(Output::Complete("DISCARD PLANS".to_owned())),
+        ControlPlan::Discard(Discard::Sequences) => {
+            attempt.calls_mut().note_lasting_effect();
+            attempt.numbers_mut().clear();
+            Ok(Output::Complete("DISCARD SEQUENCES".to_owned()))
+        }
+        ControlPlan::Fetch(fetch) => {
+            attempt.calls_mut().note_moved(Some(&fetch.name), false);
+            crate::run::cursor::fetch(attempt, fetch).await
+        }
+        ControlPlan::Close { name } => {
+            attempt.calls_mut().note_moved(name.as_deref(), true);
+            attempt.cursors_mut().close(name.as_deref())
+        }
         ControlPlan::Listen { channel } => {
-            Box::pin(notify::listen(
-                &mut session.attempt(),
-                Listening::To(channel.clone()),
-            ))
-            .await
+            Box::pin(notify::listen(attempt, Listening::To(channel.clone()))).await
         }
         ControlPlan::Unlisten { channel } => {
-            Box::pin(notify::listen(
-                &mut session.attempt(),
-                Listening::NoMore(channel.clone()),
-            ))
-            .await
+            Box::pin(notify::listen(attempt, Listening::NoMore(channel.clone()))).await
         }
         ControlPlan::Notify { channel, payload } => {
-            return Box::pin(run_notify(session, channel, payload)).await;
+            return Box::pin(run_notify(attempt, channel, payload)).await;
         }
+        ControlPlan::Begin { .. }
+        | ControlPlan::Commit { .. }
+        | ControlPlan::Rollback { .. }
+        | ControlPlan::Savepoint { .. }
+        | ControlPlan::ReleaseSavepoint { .. }
+        | ControlPlan::RollbackTo { .. }
+        | ControlPlan::PrepareTransaction
+        | ControlPlan::Execute { .. }
+        | ControlPlan::Discard(Discard::All | Discard::Temp) => Err(not_in_routine()),
     };
     Ok(done?)
 }
@@ -141,6 +164,7 @@ fn set_variable(
         ));
         return Ok(Output::Complete("SET".to_owned()));
     }
+    check_may_change(attempt.context, name)?;
     match value {
         SetValue::Default if local && attempt.context.settings.default_of_mode(name).is_none() => {
             let before = attempt.context.settings.reported();
@@ -191,6 +215,7 @@ fn reset_variable(attempt: &mut Attempt<'_>, name: Option<&str>) -> Result<Outpu
             set_mode(attempt.context, attempt.txn, name, &default)?;
         }
         Some(name) => {
+            check_may_change(attempt.context, name)?;
             attempt.context.settings.reset(name)?;
             if is_identity(name) {
                 follow_identity(attempt.adapter, attempt.context, name, false)?;
@@ -277,28 +302,17 @@ fn deallocate_named(statements: &mut Statements, name: Option<&str>) -> Result<O
     }
 }
 
-async fn discard(session: &mut Session, what: Discard) -> Result<Output, Failure> {
-    let tag = match what {
-        Discard::All => {
-            session.statements_mut().clear();
-            close_portals(session.portals_mut());
-            session.cursors_mut().clear();
-            session.attempt().numbers_mut().clear();
-            notify::listen(&mut session.attempt(), Listening::NoMore(None)).await?;
-            unlock_all(&mut session.attempt()).await?;
-            reset_variable(&mut session.attempt(), Some("session_authorization"))?;
-            reset_variable(&mut session.attempt(), None)?;
-            discard_temporary(session).await?;
-            "DISCARD ALL"
-        }
-        Discard::Plans => "DISCARD PLANS",
-        Discard::Sequences => {
-            session.attempt().numbers_mut().clear();
-            "DISCARD SEQUENCES"
-        }
-        Discard::Temp => "DISCARD TEMP",
-    };
-    Ok(Output::Complete(tag.to_owned()))
+async fn discard_all(session: &mut Session) -> Result<Output, Failure> {
+    session.statements_mut().clear();
+    close_portals(session.portals_mut());
+    session.cursors_mut().clear();
+    session.attempt().numbers_mut().clear();
+    notify::listen(&mut session.attempt(), Listening::NoMore(None)).await?;
+    unlock_all(&mut session.attempt()).await?;
+    reset_variable(&mut session.attempt(), Some("session_authorization"))?;
+    reset_variable(&mut session.attempt(), None)?;
+    discard_temporary(session).await?;
+    Ok(Output::Complete("DISCARD ALL".to_owned()))
 }
 
 /// Runs DISCARD TEMP, if the session may have temporary objects.
@@ -317,18 +331,14 @@ async fn discard_temporary(session: &mut Session) -> Result<()> {
 }
 
 /// NOTIFY as a statement. Outside of a block it commits at once.
-pub(crate) async fn run_notify(
-    session: &mut Session,
+async fn run_notify(
+    attempt: &mut Attempt<'_>,
     channel: &str,
     payload: &str,
 ) -> Result<Output, Failure> {
-    notify::notify(
-        &mut session.attempt(),
-        channel.to_owned(),
-        payload.to_owned(),
-    )?;
-    if session.txn().status().is_single() {
-        crate::run::commit::commit(session).await?;
+    notify::notify(attempt, channel.to_owned(), payload.to_owned())?;
+    if attempt.txn.status().is_single() {
+        crate::run::commit::commit(attempt).await?;
     }
     Ok(Output::Complete("NOTIFY".to_owned()))
 }

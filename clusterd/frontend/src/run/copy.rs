@@ -4,10 +4,12 @@
 //! repeated. Then the connection exchanges the data with the client, or `transfer` with files or
 //! S3.
 
+mod late;
 pub(super) mod transfer;
 
 use crate::run::commit::commit_or_error;
 use crate::run::write::run_write;
+use catalog::triggers::Event;
 use catalog::{Item, ItemKind};
 use copy_format::decode::DecodedRow;
 use copy_format::decode::LineDecoder;
@@ -16,23 +18,27 @@ use copy_format::origins::Origins;
 use executor::prepare::compile_part;
 use executor::query::select_set;
 use executor::query::value_of_part;
-use executor::sequence::copied_rows;
+use executor::referential::settle_references;
+use executor::routine::check_is_in_block;
 use executor::transaction::claims::WriteKind;
 use executor::transaction::load;
-use executor::transaction::references::settle_references;
 use executor::transaction::scratch;
+use executor::transaction::snapshot::known_point;
+use executor::trigger::Firing;
+use executor::trigger::after::fire_queued;
+use optimizer::optimize::calls_routine;
 use plan::scalar::catalog_fns::has_names;
 use planner::plans::{CopyFormat, CopyFromPlan, CopyOptions, CopyToPlan, CopyToSource, QueryPlan};
-use planner::statement::SequenceCalls;
+use planner::routine::trigger::TableTriggers;
+use planner::statement::{RowRules, SequenceCalls};
 use protocol::monitoring::CopyCommand;
 use repr::error::Result;
-use repr::{Encoding, GlobalId, Row, SqlError, SqlState};
+use repr::{Encoding, Row, SqlError, SqlState};
 use session::Attempt;
-use session::Session;
 use session::adapter::read_point::ReadPoint;
 use session::messages::Messages;
 use session::statement::compiled::Compiled;
-use session::statement::copy::{CopyIn, CopyOut, CopyRows};
+use session::statement::copy::{CopyIn, CopyOut, CopyRows, LateSteps};
 use session::statement::new_rows::{self, NewRows};
 use session::statement::output::{Output, RowSet};
 use session::statement::params::Params;
@@ -51,12 +57,31 @@ pub(crate) async fn copy_from(
     for (column, query) in &plan.queries {
         plan.row[*column] = value_of_part(attempt, query, point).await?;
     }
-    Ok(begin_copy(attempt, plan, point)?)
+    let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
+    let item = catalog.item(plan.table).ok_or_else(SqlError::conflict)?;
+    let firing = Firing::plan(attempt, item, &[Event::Insert], &[], point)?;
+    if let Some(firing) = &firing {
+        firing.begin(attempt).await?;
+        if firing.planned().change_rows() {
+            plan.rules = RowRules::new(&catalog, item, &|_| true)?;
+        }
+    }
+    if plan
+        .sequences
+        .iter()
+        .flat_map(SequenceCalls::exprs)
+        .any(calls_routine)
+    {
+        check_is_in_block(attempt)?;
+    }
+    let triggers = firing.map(|firing| Arc::clone(firing.planned()));
+    Ok(begin_copy(attempt, plan, triggers, point)?)
 }
 
 fn begin_copy(
     attempt: &mut Attempt<'_>,
     mut plan: CopyFromPlan,
+    triggers: Option<Arc<TableTriggers>>,
     point: &ReadPoint,
 ) -> Result<CopyIn> {
     let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
@@ -94,15 +119,15 @@ fn begin_copy(
     let calls = plan.sequences.take();
     let rules = std::mem::take(&mut plan.rules);
     // Other rules may look at numbers that the rows do not have yet.
-    let at_once = match &calls {
-        None => rules.clone(),
-        Some(calls) => rules.not_null_except(|column| is_called(calls, column)),
+    let at_once = match (&calls, &triggers) {
+        (_, Some(_)) => RowRules::default(),
+        (None, None) => rules.clone(),
+        (Some(calls), None) => rules.not_null_except(|column| is_called(calls, column)),
     };
-    let sequences = calls.map(|calls| {
-        (
-            calls,
-            new_rows::new_rows(attempt.context, &Arc::new(rules), item, &catalog),
-        )
+    let late = (calls.is_some() || triggers.is_some()).then(|| LateSteps {
+        sequences: calls,
+        triggers,
+        new_rows: new_rows::new_rows(attempt.context, &Arc::new(rules), item, &catalog),
     });
     let memory = attempt.memory;
     let decoder = LineDecoder::new(
@@ -114,6 +139,7 @@ fn begin_copy(
     load::spill_writes(attempt, point)?;
     let threshold = item
         .shard()
+        .filter(|_| !late.as_ref().is_some_and(late::goes_by_row))
         .and_then(|shard| load::copy_threshold(attempt, point, shard));
     Ok(CopyIn {
         held_bytes_max: threshold.map_or(usize::MAX, |bytes| {
@@ -131,7 +157,7 @@ fn begin_copy(
         point: point.clone(),
         item: Arc::clone(item),
         new_rows: new_rows::new_rows(attempt.context, &Arc::new(at_once), item, &catalog),
-        sequences,
+        late,
         remote: transfer::remote(attempt, plan.place.as_deref(), &plan.options, point)?,
     })
 }
@@ -172,9 +198,8 @@ pub(crate) async fn load_copied(attempt: &mut Attempt<'_>, copy: &mut CopyIn) ->
     };
     copy.held_bytes_max = load::CHUNK_BYTES;
     let (mut rows, origins) = copy.decoder.take_rows();
-    if let Some((calls, new_rows)) = &copy.sequences {
-        copied_numbers(attempt, calls, &mut rows, copy.item.id, &copy.point).await?;
-        pass_all(&mut rows, new_rows, origins)?;
+    if let Some(steps) = &copy.late {
+        rows = late::pass(attempt, steps, rows, origins, copy.item.id, &copy.point).await?;
     }
     *count += rows.len() as u64;
     let updates: Vec<_> = rows.into_iter().map(|row| (row.row, 1)).collect();
@@ -182,27 +207,37 @@ pub(crate) async fn load_copied(attempt: &mut Attempt<'_>, copy: &mut CopyIn) ->
 }
 
 /// Writes all rows of a COPY FROM and returns their number.
-pub(crate) async fn finish_copy(session: &mut Session, mut copy: CopyIn) -> Result<u64> {
+pub(crate) async fn finish_copy(attempt: &mut Attempt<'_>, mut copy: CopyIn) -> Result<u64> {
     let _shown_until_committed = Arc::clone(&copy.progress);
     let ended = copy.decoder.end();
-    check_copied(session.messages_mut(), &mut copy)?;
+    check_copied(attempt.messages, &mut copy)?;
     ended?;
     if copy.load.is_some() {
         copy.held_bytes_max = 0;
     }
-    load_copied(&mut session.attempt(), &mut copy).await?;
-    let point = copy.point.clone();
+    load_copied(attempt, &mut copy).await?;
+    let mut point = copy.point.clone();
     let count = match copy.load.take() {
         Some((writer, count)) => {
-            load::finish(&mut session.attempt(), &point, &copy.item, *writer).map(|()| count)?
+            load::finish(attempt, &point, &copy.item, *writer).map(|()| count)?
         }
-        None => insert_copied(&mut session.attempt(), copy).await?,
+        None if copy.late.as_ref().is_some_and(late::goes_by_row) => {
+            let count = Box::pin(late::insert_by_row(attempt, copy)).await?;
+            point = known_point(attempt.adapter, attempt.txn);
+            count
+        }
+        None => insert_copied(attempt, copy).await?,
     };
-    settle_references(&mut session.attempt(), &point)?;
-    if session.txn().status().is_single() {
-        commit_or_error(session).await?;
+    settle_references(attempt, &point)
+        .await
+        .map_err(Failure::into_error)?;
+    Box::pin(fire_queued(attempt))
+        .await
+        .map_err(Failure::into_error)?;
+    if attempt.txn.status().is_single() {
+        commit_or_error(attempt).await?;
     }
-    session.txn_mut().current_mut().set_copied(None);
+    attempt.txn.current_mut().set_copied(None);
     Ok(count)
 }
 
@@ -213,9 +248,8 @@ async fn insert_copied(attempt: &mut Attempt<'_>, copy: CopyIn) -> Result<u64> {
             "COPY into something that is not a table",
         ));
     };
-    if let Some((calls, new_rows)) = &copy.sequences {
-        copied_numbers(attempt, calls, &mut rows, copy.item.id, &copy.point).await?;
-        pass_all(&mut rows, new_rows, &origins)?;
+    if let Some(steps) = &copy.late {
+        rows = late::pass(attempt, steps, rows, &origins, copy.item.id, &copy.point).await?;
     }
     let count = rows.len() as u64;
     attempt
@@ -232,25 +266,6 @@ async fn insert_copied(attempt: &mut Attempt<'_>, copy: CopyIn) -> Result<u64> {
         WriteKind::Insert,
     )?;
     Ok(count)
-}
-
-async fn copied_numbers(
-    attempt: &mut Attempt<'_>,
-    calls: &SequenceCalls,
-    rows: &mut [DecodedRow],
-    table: GlobalId,
-    point: &ReadPoint,
-) -> Result<()> {
-    attempt.numbers_mut().begin_statement();
-    let take = |row: &mut DecodedRow| std::mem::replace(&mut row.row, Row::empty());
-    let given = rows.iter_mut().map(take).collect();
-    let params = Params::default();
-    let completed = Box::pin(copied_rows(attempt, calls, given, table, &params, point)).await;
-    let completed = completed.map_err(Failure::into_error)?;
-    for (row, completed) in rows.iter_mut().zip(completed) {
-        (row.row, row.may_have_null) = (completed, true);
-    }
-    Ok(())
 }
 
 pub(crate) async fn copy_to(

@@ -39,13 +39,7 @@ pub(crate) async fn declare(
         )
         .into());
     }
-    if attempt.cursors().is_full() {
-        return Err(
-            SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, "too many cursors")
-                .with_hint("CLOSE those that are not needed.")
-                .into(),
-        );
-    }
+    attempt.cursors().check_has_room()?;
     if declare.binary {
         return Err(SqlError::unsupported(
             "DECLARE BINARY CURSOR",

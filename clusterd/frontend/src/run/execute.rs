@@ -12,12 +12,14 @@ use executor::prepare::{self, current_plan};
 use executor::query::advance::advance_if_harmless;
 use executor::query::{self, does_without_cluster};
 use executor::recency::wait_for_sources;
+use executor::referential::settle_references;
 use executor::transaction::durable_locks::check_locks;
-use executor::transaction::references::{set_constraints, settle_references};
+use executor::transaction::references::set_constraints;
 use executor::transaction::refresh::refresh_if_read_committed;
 use executor::transaction::snapshot::{request_read_point, statement_read_point};
 use executor::transaction::speculation;
 use executor::transaction::unapplied::{apply_inserts, only_inserts};
+use executor::trigger::after::check_has_no_events;
 use fault_injection::Bug;
 use planner::Plan;
 use planner::plans::{CopyToSource, DdlPlan, DeclareSource, QueryPlan, WritePlan};
@@ -27,12 +29,14 @@ use session::Attempt;
 use session::adapter::fair::ContentionKey;
 use session::adapter::read_point::ReadPoint;
 use session::rights::check_still_allowed;
+use session::statement::access::AccessMode;
+use session::statement::calls::RoutineCalls;
 use session::statement::compiled::Compiled;
 use session::statement::output::{self, Output};
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
 use session::statement::repeatability::Repeatability;
-use session::transaction::failure::Failure;
+use session::transaction::failure::{Failure, LockRetry};
 use session::transaction::reads::Read;
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -93,6 +97,7 @@ pub(super) async fn execute(
     }
     if attempt.txn.status().is_block() {
         attempt.begin();
+        (attempt.txn.current_mut()).set_only_calls(current.calls == RoutineCalls::Alone);
     }
     if current.reads_catalog {
         attempt.txn.read(Read::Catalog);
@@ -126,7 +131,8 @@ pub(super) async fn execute(
     let authorized =
         planner.check_transaction(&current.compiled, params, &point, AuthorizationPhase::Run)?;
     check_still_allowed(attempt, &current.needs, &point)?;
-    if only_reads(authorized) {
+    if only_reads(authorized) && current.calls == RoutineCalls::None && attempt.calls().depth() == 0
+    {
         attempt.cancel.set_only_reads();
     }
     write::lock_relations(attempt, authorized, &point).await?;
@@ -162,7 +168,7 @@ pub(super) async fn execute(
             Compiled::Plan(plan) => {
                 let text = &current.source.text;
                 let output = Box::pin(run_plan(attempt, plan, text, params, &point)).await?;
-                settle_references(attempt, &point)?;
+                settle_references(attempt, &point).await?;
                 output
             }
         })
@@ -194,8 +200,21 @@ pub(super) async fn execute(
         attempt.txn.read_catalog_if(rows.names.is_some());
     }
     if attempt.txn.status().is_block() {
+        if has_missed_holder(attempt, &point) {
+            return Err(Failure::Locking(LockRetry::Outdated));
+        }
+        let has_called = attempt.txn.current().has_called();
         speculation::keep_attempt(attempt);
-        remember_step(attempt, &current, params, &point, &output, notices);
+        match current.calls {
+            // The statements of its routines are steps of their own.
+            RoutineCalls::Alone => {}
+            RoutineCalls::None | RoutineCalls::Afterwards if !has_called => {
+                remember_step(attempt, &current, params, &point, &output, notices)
+            }
+            RoutineCalls::None | RoutineCalls::Afterwards | RoutineCalls::AmongOthers => {
+                attempt.txn.catalog_changes_mut().history_mut().give_up()
+            }
+        }
         let has_waited_for_tables = matches!(current.compiled.plan(), Some(Plan::Ddl(_)))
             && attempt.held_locks().are_newer();
         if attempt.durable_locks().are_newer() || has_waited_for_tables {
@@ -210,6 +229,16 @@ pub(super) async fn execute(
         remember_step(attempt, &current, params, &point, &output, notices);
     }
     Ok(output)
+}
+
+/// Whether a pinned routine has got a lock whose last holder may have committed after the read point.
+/// Under `read committed`, no check would notice that. The caller's next attempt has the lock.
+fn has_missed_holder(attempt: &Attempt<'_>, point: &ReadPoint) -> bool {
+    attempt.calls().is_pinned()
+        && attempt.txn.status().is_read_committed()
+        && attempt.durable_locks().are_newer()
+        && !attempt.running().is_retry()
+        && attempt.adapter.env().storage().view().last_ts() > point.ts
 }
 
 /// Runs a statement that is neither a query nor DML, but needs a read point.
@@ -247,11 +276,29 @@ async fn run_plan(
             | WritePlan::With(_)
             | WritePlan::Merge(_) => Err(SqlError::internal("a query was not compiled").into()),
         },
-        Plan::Ddl(ddl) => ddl::run_ddl(attempt, ddl, params, point).await,
+        Plan::Ddl(ddl) => {
+            check_no_events_wait(attempt, ddl, point)?;
+            ddl::run_ddl(attempt, ddl, params, point).await
+        }
         Plan::Admin(admin) => admin::run_admin(attempt, admin, point).await,
         Plan::NoOp { tag, notices } => Ok(output::no_op(attempt.messages, tag, notices)),
         Plan::Control(_) => Err(SqlError::internal("a control statement got a read point").into()),
     }
+}
+
+fn check_no_events_wait(attempt: &Attempt<'_>, ddl: &DdlPlan, point: &ReadPoint) -> Result<()> {
+    let statement = match ddl {
+        DdlPlan::Alter(alter) if alter.tag.is_none() => "ALTER TABLE",
+        DdlPlan::Truncate { .. } => "TRUNCATE",
+        DdlPlan::Drop(_) => "DROP TABLE",
+        _ => return Ok(()),
+    };
+    let catalog = attempt.txn.snapshot().view(point).0.catalog();
+    let mut tables = AccessMode::of_ddl(ddl)
+        .changes
+        .iter()
+        .filter_map(|id| catalog.item(*id));
+    tables.try_for_each(|table| check_has_no_events(attempt, statement, table))
 }
 
 /// Whether a statement has no effect but its answer.

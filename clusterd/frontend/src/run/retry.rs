@@ -1,6 +1,6 @@
 //! The retry driver: the only loop that runs work again after an attempt without effect.
 //!
-//! Statements, DO and the commit of a block say which failures they retry ([`Retryable`]). The
+//! Statements, calls of routines and the commit of a block say which failures they retry ([`Retryable`]). The
 //! driver takes back the notices of the failed attempt, waits for what the next one needs, and
 //! moves a block to a later read point.
 
@@ -29,19 +29,36 @@ pub(super) const RETRIES_MAX: u32 = 10;
 pub(super) const QUEUED_RETRIES_MAX: u32 = 100;
 
 /// Work of which the client sees nothing until an attempt has succeeded.
-pub(super) trait Retryable {
+pub(super) trait Retryable<S = Session> {
     type Output;
 
     /// `round` is the place in a round that [`Retry::Turn`] has led to.
     fn attempt(
         &mut self,
-        session: &mut Session,
+        session: &mut S,
         round: Option<QueueWaitOutcome>,
     ) -> impl Future<Output = Result<Self::Output, Failure>> + Send;
 
     /// Cleans up after a failed attempt and says what has to happen before the next one, or returns
     /// the client's error.
-    fn discard(&mut self, session: &mut Session, failure: Failure) -> Result<Retry>;
+    fn discard(&mut self, session: &mut S, failure: Failure) -> Result<Retry>;
+}
+
+/// A session, or the parts of it that the statements of routines have.
+pub(super) trait Attempts {
+    fn attempt(&mut self) -> Attempt<'_>;
+}
+
+impl Attempts for Session {
+    fn attempt(&mut self) -> Attempt<'_> {
+        Session::attempt(self)
+    }
+}
+
+impl Attempts for Attempt<'_> {
+    fn attempt(&mut self) -> Attempt<'_> {
+        self.again()
+    }
 }
 
 /// The step between two attempts.
@@ -66,21 +83,27 @@ pub(super) enum Retry {
     },
 }
 
-pub(super) async fn run<W: Retryable>(session: &mut Session, mut work: W) -> Result<W::Output> {
-    let (notices, mut round) = (session.messages().notice_count(), None);
+pub(super) async fn run<S: Attempts, W: Retryable<S>>(
+    session: &mut S,
+    mut work: W,
+) -> Result<W::Output> {
+    let (notices, mut round) = (session.attempt().messages.notice_count(), None);
     loop {
         let retry = match work.attempt(session, round.take()).await {
             Ok(output) => return Ok(output),
             Err(failure) => work.discard(session, failure)?,
         };
         if !Bug::DiscardedNoticesSent.is_active() {
-            session.messages_mut().forget_notices(notices);
+            session.attempt().messages.forget_notices(notices);
         }
         round = Box::pin(prepare(&mut session.attempt(), retry)).await?;
     }
 }
 
-async fn prepare(attempt: &mut Attempt<'_>, retry: Retry) -> Result<Option<QueueWaitOutcome>> {
+pub(super) async fn prepare(
+    attempt: &mut Attempt<'_>,
+    retry: Retry,
+) -> Result<Option<QueueWaitOutcome>> {
     // The commit at the end of a pipeline does not run under a guard.
     if attempt.cancel.is_running() {
         attempt.cancel.check()?;

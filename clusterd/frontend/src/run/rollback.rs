@@ -1,7 +1,7 @@
 //! ROLLBACK and ROLLBACK TO. They also close portals and cursors.
 
 use executor::transaction::block::{begin_chained, check_begun, modes};
-use executor::transaction::locks;
+use executor::transaction::savepoint::roll_back_subtransaction;
 use repr::SqlError;
 use repr::error::Result;
 use session::Session;
@@ -51,15 +51,7 @@ pub(crate) fn roll_back_to(session: &mut Session, name: &str) -> Result<Output> 
 
 pub(crate) fn undo_subtransaction(session: &mut Session, name: &str) -> Result<()> {
     let at = session.txn().savepoints().find(name)?;
-    let (number, settings) = session.txn_mut().undo(at);
-    session.txn_mut().shrink();
-    if session.context().settings.differ_from(&settings) {
-        let before = session.context().settings.reported();
-        session.context_mut().settings.restore(settings);
-        session.attempt().report_changes(&before);
-    }
+    let number = roll_back_subtransaction(&mut session.attempt(), at)?;
     session.portals_mut().close_since(number);
-    session.cursors_mut().close_since(number);
-    locks::roll_back(&mut session.attempt(), number);
-    session.txn_mut().snapshot_mut().rebase_restored()
+    Ok(())
 }

@@ -26,6 +26,7 @@ use std::sync::Arc;
 /// on rows of one table, and is fast.
 pub(crate) fn joins_rounds(attempt: &Attempt<'_>, prepared: &Prepared, params: &Params) -> bool {
     prepared.compiled.is_small_write()
+ && prepared.calls == session::statement::calls::RoutineCalls::None
             && !prepared.reads_catalog
             && params.names.is_empty()
             && attempt.context.settings.stale_reads() != StaleReads::Always
@@ -125,9 +126,8 @@ async fn commit_round(session: &mut Session, round: Box<Round>) {
     *session.txn_mut() = txn;
     fate.send_replace(RoundStatus::Sent);
     let committed = if session.txn().has_effects() {
-        crate::run::commit::commit(session)
-            .await
-            .map(|()| session.last_commit())
+        let committed = crate::run::commit::commit(&mut session.attempt()).await;
+        committed.map(|()| session.last_commit())
     } else {
         confirm(session).await.map(|()| read_at)
     };

@@ -127,7 +127,7 @@ pub(crate) async fn conclude(
 async fn decide(session: &mut Session, error: Option<&SqlError>, next: Next) -> Verdict {
     match error {
         Some(error) if ends_request(error) => return Verdict::Void(error.clone()),
-        Some(error) if error.sqlstate == SqlState::SERIALIZATION_FAILURE => return Verdict::Again,
+        Some(error) if error.is_conflict() => return Verdict::Again,
         Some(_) if Bug::UnconfirmedAnswerSent.is_active() => return Verdict::Valid,
         Some(_) | None => {}
     }

@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// After more conflicts than this, a statement makes the commits to its table wait.
-const CONFLICTS_MAX: u32 = 2;
+pub(super) const CONFLICTS_MAX: u32 = 2;
 
 struct Statement<'a> {
     prepared: Arc<Prepared>,
@@ -43,8 +43,6 @@ struct Statement<'a> {
     is_behind: bool,
     /// Whether the next attempt has a turn or a gate, and need not queue again.
     has_priority: bool,
-    /// Whether the next attempt must not store smaller numbers than the transactions that it
-    /// follows.
     needs_later_numbers: bool,
     is_first_attempt: bool,
     rejections: u32,
@@ -61,8 +59,8 @@ pub(crate) async fn run_with_retries(
     prepared: Arc<Prepared>,
     params: &Params,
 ) -> Result<Output> {
-    session.begin_statement();
-    let attempt = session.attempt();
+    let mut attempt = session.attempt();
+    attempt.begin_statement();
     let skips_read_point = attempt.txn.status().is_single()
         && unconfirmed::suits(&attempt, &prepared, params)
         && attempt.txn.snapshot().read_point().is_none()
@@ -99,7 +97,7 @@ impl Retryable for Statement<'_> {
         round: Option<QueueWaitOutcome>,
     ) -> Result<Output, Failure> {
         if !std::mem::take(&mut self.is_first_attempt) {
-            session.begin_retry();
+            session.attempt().begin_retry();
             if std::mem::take(&mut self.needs_later_numbers) {
                 forget_overtaken_numbers(&mut session.attempt()).await;
             }
@@ -156,20 +154,25 @@ impl Retryable for Statement<'_> {
                 self.after_rejection(&mut session.attempt(), failure)?
             }
         };
-        // A single INSERT that reads rows has locked its table before it drew numbers.
-        self.needs_later_numbers = match &self.prepared.compiled {
-            Compiled::Dml(dml) if dml.kind == DmlKind::Insert => {
-                matches!(retry, Retry::Locking(_))
-                    && (dml.conflict.is_some() || self.prepared.is_blind_insert())
-            }
-            Compiled::Dml(_) | Compiled::With(_) | Compiled::Select(_) | Compiled::Plan(_) => true,
-        };
+        self.needs_later_numbers = needs_later_numbers(&self.prepared, &retry);
         self.start = Start::ReadPoint;
         if is_single {
             // The snapshot would keep old rows in memory for as long as the session waits.
             session.attempt().reset_transaction(TransactionBlock::Auto);
         }
         Ok(retry)
+    }
+}
+
+/// Whether the next attempt must not store smaller numbers than the transactions that it follows.
+pub(super) fn needs_later_numbers(prepared: &Prepared, retry: &Retry) -> bool {
+    match &prepared.compiled {
+        // A single INSERT that reads rows has locked its table before it drew numbers.
+        Compiled::Dml(dml) if dml.kind == DmlKind::Insert => {
+            matches!(retry, Retry::Locking(_))
+                && (dml.conflict.is_some() || prepared.is_blind_insert())
+        }
+        Compiled::Dml(_) | Compiled::With(_) | Compiled::Select(_) | Compiled::Plan(_) => true,
     }
 }
 

@@ -1,9 +1,9 @@
 //! Runs a statement that changes rows, and decides when it locks them.
 
 use executor::dml::{self, with};
+use executor::referential::settle_references;
 use executor::transaction::claims::lock_references;
 use executor::transaction::claims::{lock_before_writing, lock_statement};
-use executor::transaction::references::settle_references;
 use planner::Plan;
 use planner::plans::WritePlan;
 use planner::statement::SequenceCalls;
@@ -60,6 +60,7 @@ pub(super) async fn run_write(
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
     executor::transaction::load::spill_writes(attempt, point)?;
+    let has_handlers = attempt.calls().has_handlers();
     let txn = &mut *attempt.txn;
     if txn.status().is_single() {
         txn.current_mut().allow_retry();
@@ -67,7 +68,9 @@ pub(super) async fn run_write(
             locks_rows(attempt.context, compiled) && txn.current().queued() == Queued::No;
         txn.status_mut().set_read_committed(locks_rows);
     }
-    if txn.status().is_read_committed() || txn.status().is_block() && !is_plain_insert(compiled) {
+    // A handler expects a duplicate key from the statement, not from the commit.
+    let locks_now = has_handlers || !is_plain_insert(compiled);
+    if txn.status().is_read_committed() || txn.status().is_block() && locks_now {
         attempt.protect_writes();
     }
     let mut done = write_and_lock(attempt, compiled, params, point).await;
@@ -104,7 +107,7 @@ async fn write_and_lock(
         }
     };
     // The actions of foreign keys write further rows, which need locks, too.
-    settle_references(attempt, point)?;
+    settle_references(attempt, point).await?;
     if attempt.are_writes_protected() && attempt.txn.current().is_writing() {
         Box::pin(lock_statement(attempt, point)).await?;
     } else if let Compiled::Dml(dml) = compiled {

@@ -66,6 +66,7 @@ fn keeps_size(op: &CatalogOp, catalog: &Catalog) -> bool {
                 | CatalogOp::SetOwner { .. }
                 | CatalogOp::SetGrants { .. }
                 | CatalogOp::SetSecurity { .. }
+                | CatalogOp::SetTriggers { .. }
                 | CatalogOp::SetDefaultGrants { .. }
                 | CatalogOp::SetMembership { .. }
                 | CatalogOp::SetLoginRule { .. }

@@ -31,7 +31,8 @@ const SETTINGS: [(&str, &str); 12] = [
     ("IntervalStyle", "postgres"),
     ("lock_timeout", "20ms"),
     ("real_time_recency", "off"),
-    ("search_path", "pg_catalog"),
+    // The statements qualify their names. The functions of triggers may not.
+    ("search_path", "\"$user\", public"),
     ("statement_timeout", "0"),
     ("TimeZone", "UTC"),
 ];

@@ -134,6 +134,10 @@ impl CatalogFns for TrackedCatalogFunctions {
         self.functions().constraint_definition(constraint, pretty)
     }
 
+    fn trigger_definition(&self, trigger: u32, pretty: bool) -> Option<String> {
+        self.functions().trigger_definition(trigger, pretty)
+    }
+
     fn view_definition(&self, view: u32) -> Option<String> {
         self.functions().view_definition(view)
     }

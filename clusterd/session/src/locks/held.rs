@@ -18,6 +18,8 @@ pub struct HeldLocks {
     unused: BTreeSet<Lock>,
     /// Locks on tables that the manager ends after some time, so that they replace no other lock.
     expiring: BTreeSet<Lock>,
+    /// The commit gates that the session has closed.
+    gates: BTreeSet<Lock>,
     /// The locks of a request that was not granted. The request may still wait after its statement.
     unanswered: Option<Vec<Lock>>,
     /// The statement's turn among those that have conflicted over the same data.
@@ -133,6 +135,9 @@ impl HeldLocks {
     pub fn add(&mut self, locks: &[Lock], savepoints: u64) {
         for lock in locks {
             self.unused.remove(lock);
+            if matches!(lock.object, LockObject::CommitGate { .. }) {
+                self.gates.insert(*lock);
+            }
             if !self.holds(lock) {
                 self.modes.entry(lock.object).or_default().insert(lock.mode);
                 self.taken.push((*lock, savepoints));
@@ -146,16 +151,10 @@ impl HeldLocks {
             .extend(locks.iter().filter(|lock| lock.object.is_relation()));
     }
 
-    /// Marks the statement's commit gates and expiring locks as unused.
+    /// Marks the commit gates and expiring locks as unused.
     pub fn mark_priority_unused(&mut self) {
         self.unused.append(&mut self.expiring);
-        let own = self
-            .taken
-            .iter()
-            .skip(self.statement_start)
-            .map(|(lock, _)| lock);
-        self.unused
-            .extend(own.filter(|lock| matches!(lock.object, LockObject::CommitGate { .. })));
+        self.unused.append(&mut self.gates);
     }
 
     /// ROLLBACK TO the savepoint with this number: later locks become unused.

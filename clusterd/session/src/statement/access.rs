@@ -250,6 +250,7 @@ fn writes<'a>(tag: &'static str) -> AccessMode<'a> {
 pub fn needs_read_point(statement: &Statement) -> bool {
     match statement {
         Statement::Query(_)
+        | Statement::Call(_)
         | Statement::Insert(_)
         | Statement::Update(_)
         | Statement::Delete(_)
@@ -279,6 +280,7 @@ pub fn needs_read_point(statement: &Statement) -> bool {
         | Statement::Truncate(_)
         | Statement::Comment(_)
         | Statement::Policy(_)
+        | Statement::Trigger(_)
         | Statement::Lock(_)
         | Statement::Vacuum { .. }
         | Statement::Reindex(..)

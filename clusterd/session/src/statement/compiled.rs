@@ -3,7 +3,7 @@
 use super::setting_params::SettingParams;
 use crate::statement::cost::{SMALL_ROWS, is_small};
 use crate::statement::values_row::ValuesRow;
-use optimizer::optimize::{SelectExec, SelectPath, looks_into_catalog};
+use optimizer::optimize::{SelectExec, SelectPath, calls_routine, looks_into_catalog};
 use plan::mfp::MfpPlan;
 use plan::mir::{ColumnOrder, Id};
 use plan::{Mfp, Mir, ScalarExpr};
@@ -12,6 +12,7 @@ use planner::plans::CheckedRows;
 use planner::plans::{
     AsOfPlan, ControlPlan, DdlPlan, Effect, MergeClausePlan, Returning, SelectPlan,
 };
+use planner::routine::trigger::TableTriggers;
 use planner::statement::CHECKED_ROWS;
 use planner::statement::{PAIRS, RandomDefault, RowRules, RowSteps, SequenceCalls, WRITTEN_ROWS};
 use repr::SqlError;
@@ -152,6 +153,7 @@ pub struct CompiledDml {
     /// The rules that new rows pass before they are written.
     pub rules: Arc<RowRules>,
     pub checks: Vec<CompiledCheck>,
+    pub triggers: Option<Arc<TableTriggers>>,
     pub conflict: Option<CompiledConflict>,
     /// The clauses of a MERGE.
     pub clauses: Vec<MergeClausePlan>,
@@ -205,7 +207,7 @@ fn block_over(exec: &SelectExec, relation: GlobalId) -> Option<Mfp> {
     };
     let (block, base) = Mfp::extract_from(mir);
     let is_over = matches!(base, Mir::Get { id: Id::Global(id), .. } if *id == relation);
-    (is_over && !exec.looks_into_catalog()).then_some(block)
+    (is_over && !exec.looks_into_catalog() && !exec.calls_routines()).then_some(block)
 }
 
 /// ON CONFLICT.
@@ -225,13 +227,13 @@ pub enum UpdatedRows {
     /// From one pair of rows at a time. Returns the new row.
     Block(Arc<Mfp>),
     /// By a query over [`PAIRS`], because it has subqueries or calls sequences.
-    Query(SelectExec),
+    Query(Box<SelectExec>),
 }
 
 impl UpdatedRows {
     pub fn new(exec: SelectExec) -> UpdatedRows {
         let Some(mut block) = block_over(&exec, PAIRS) else {
-            return UpdatedRows::Query(exec);
+            return UpdatedRows::Query(Box::new(exec));
         };
         // The number of the pair, by which a query's rows are recognized.
         block.projection.pop();
@@ -253,11 +255,25 @@ impl CompiledDml {
         self.conflict.as_ref()?.update.as_ref()?.query()
     }
 
+    /// Whether the session runs routines for the statement's new rows.
+    pub fn calls_routines(&self) -> bool {
+        let updated = self.conflict.as_ref().and_then(|on| on.sequences.as_ref());
+        let mut values = self
+            .sequences
+            .iter()
+            .chain(updated)
+            .flat_map(SequenceCalls::exprs);
+        self.exec.calls_routines()
+            || values.any(calls_routine)
+            || self.triggers.as_ref().is_some_and(|of| of.call_by_row())
+    }
+
     /// Whether the rows of an INSERT come from no relation. It may still look up their keys.
     pub fn reads_no_relation(&self) -> bool {
         self.kind == DmlKind::Insert
             && self.exec.shards.is_empty()
             && self.exec.depends_on.is_empty()
+            && !self.exec.calls_routines()
             && self.update_query().is_none()
     }
 }
@@ -363,7 +379,12 @@ impl Compiled {
             Compiled::Dml(dml) => Some(&*dml.rules),
             Compiled::With(_) | Compiled::Plan(_) | Compiled::Select(_) => None,
         };
-        let mut rules = rules.into_iter().flat_map(RowRules::exprs);
+        let triggers = match self {
+            Compiled::Dml(dml) => dml.triggers.as_deref(),
+            Compiled::With(_) | Compiled::Plan(_) | Compiled::Select(_) => None,
+        };
+        let rules = rules.into_iter().flat_map(RowRules::exprs);
+        let mut rules = rules.chain(triggers.into_iter().flat_map(TableTriggers::exprs));
         let steps = self.row_steps().into_iter().flat_map(RowSteps::exprs);
         let called = self.sequence_calls().flat_map(SequenceCalls::exprs);
         let mut called = called.chain(steps);
@@ -390,13 +411,14 @@ impl Compiled {
             | Effect::SetConfig { .. }
             | Effect::ExportSnapshot
             | Effect::Lock(_)
-            | Effect::Steps(_) => None,
+            | Effect::Steps(_)
+            | Effect::Call { .. } => None,
         });
         answered.chain(written).chain(updated)
     }
 
     /// The steps that the session runs on each row of a query.
-    fn row_steps(&self) -> Option<&RowSteps> {
+    pub(super) fn row_steps(&self) -> Option<&RowSteps> {
         match self {
             Compiled::Select(select) => select.effects.iter().find_map(Effect::row_steps),
             Compiled::Dml(_) | Compiled::With(_) | Compiled::Plan(_) => None,
@@ -406,14 +428,14 @@ impl Compiled {
     /// Whether `test` holds for one of the queries that the statement runs.
     pub fn any_query(&self, test: &mut dyn FnMut(&SelectExec) -> bool) -> bool {
         match self {
-            Compiled::Select(select) => test(&select.exec),
+            Compiled::Select(select) => any_stage(&select.exec, test),
             Compiled::Dml(dml) => {
                 let checks = dml.checks.iter().map(|check| &check.violations);
                 [&dml.exec]
                     .into_iter()
                     .chain(dml.update_query())
                     .chain(checks)
-                    .any(test)
+                    .any(|exec| any_stage(exec, test))
             }
             Compiled::With(with) => with.parts().any(|part| part.any_query(test)),
             Compiled::Plan(_) => false,
@@ -469,6 +491,10 @@ impl Compiled {
             Compiled::Select(_) | Compiled::With(_) | Compiled::Plan(_) => false,
         }
     }
+}
+
+fn any_stage(exec: &SelectExec, test: &mut dyn FnMut(&SelectExec) -> bool) -> bool {
+    test(exec) || exec.stages.iter().any(|stage| test(&stage.input))
 }
 
 /// The MFP that was compiled last for reading a table, and what it was compiled from.

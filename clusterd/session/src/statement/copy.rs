@@ -10,6 +10,7 @@ use copy_format::decode::LineDecoder;
 use copy_format::encode::RowEncoder;
 use copy_format::store::{Parquet, Store};
 use planner::plans::CopyOptions;
+use planner::routine::trigger::TableTriggers;
 use planner::statement::{CopyPlace, SequenceCalls};
 use std::sync::Arc;
 
@@ -23,8 +24,8 @@ pub struct CopyIn {
     pub item: Arc<Item>,
     /// The checks that rows pass when they arrive.
     pub new_rows: NewRows,
-    /// Calls that give columns their values when all rows have arrived, and what rows pass then.
-    pub sequences: Option<(SequenceCalls, NewRows)>,
+    /// The steps that rows pass only before they are written, if there are any.
+    pub late: Option<LateSteps>,
     /// Size of the decoded rows at which they are moved into the load.
     pub held_bytes_max: usize,
     /// With the number of rows that it has.
@@ -55,4 +56,12 @@ pub struct Remote {
     pub place: CopyPlace,
     pub options: CopyOptions,
     pub parquet: Option<&'static dyn Parquet>,
+}
+
+/// In this order.
+pub struct LateSteps {
+    /// Calls that give columns their values.
+    pub sequences: Option<SequenceCalls>,
+    pub triggers: Option<Arc<TableTriggers>>,
+    pub new_rows: NewRows,
 }

@@ -94,8 +94,16 @@ impl Cursors {
         self.0.get_mut(name)
     }
 
-    pub fn is_full(&self) -> bool {
-        self.0.len() >= NAMED_OBJECTS_MAX
+    /// # Errors
+    /// 53400 if the session has too many cursors for another one.
+    pub fn check_has_room(&self) -> Result<()> {
+        if self.0.len() >= NAMED_OBJECTS_MAX {
+            return Err(
+                SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, "too many cursors")
+                    .with_hint("CLOSE those that are not needed."),
+            );
+        }
+        Ok(())
     }
 
     pub fn insert(&mut self, name: String, cursor: Cursor) {

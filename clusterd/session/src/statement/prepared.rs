@@ -2,12 +2,13 @@
 
 use crate::context::NameLookup;
 use crate::secrecy;
+use crate::statement::calls::RoutineCalls;
 use crate::statement::compiled::Compiled;
 use crate::transaction::Transaction;
 use catalog::Catalog;
 use parking_lot::Mutex;
 use plan::memory::{Charge, MemoryAccount, Reservation};
-use planner::Variable;
+use planner::routine::RoutineScope;
 use planner::statement::rights::AppliedPolicies;
 use planner::statement::rights::Needs;
 use repr::error::Result;
@@ -27,8 +28,8 @@ pub struct Source {
     pub clauses: Clauses,
     /// Parameter types that were declared by the client or follow from literals; `None`: inferred.
     pub declared: Vec<Option<SqlType>>,
-    /// The first parameters, if they are variables of a block.
-    pub variables: Arc<[Variable]>,
+    /// The names that the statement has from the routine in which it stands.
+    pub scope: Option<Arc<RoutineScope>>,
     /// The statement's id in `pg_stat_statements`, from its first execution on.
     pub query_id: OnceLock<i64>,
 }
@@ -45,7 +46,7 @@ impl Source {
             statement,
             clauses,
             declared,
-            variables: Arc::default(),
+            scope: None,
             query_id: OnceLock::new(),
         }
     }
@@ -59,6 +60,7 @@ pub struct Prepared {
     /// Result columns; `None` for a statement without rows.
     pub desc: Option<Arc<RelationDesc>>,
     pub compiled: Compiled,
+    pub calls: RoutineCalls,
     /// The privileges that it needs. Its role had them when it was planned.
     pub needs: Needs,
     pub policies: AppliedPolicies,
@@ -139,7 +141,7 @@ impl Prepared {
     /// Whether the statement is an INSERT that needs no read point: it reads no rows, and its
     /// values do not depend on the catalog.
     pub fn is_blind_insert(&self) -> bool {
-        self.compiled.is_blind_insert() && !self.reads_catalog
+        self.compiled.is_blind_insert() && !self.reads_catalog && self.calls == RoutineCalls::None
     }
 
     /// Checks that a new plan for the statement has the parameters and result columns that the
@@ -187,6 +189,7 @@ impl Prepared {
             param_types: vec![],
             desc: None,
             compiled: Compiled::Plan(Arc::new(nothing)),
+            calls: RoutineCalls::None,
             needs: Needs::default(),
             policies: AppliedPolicies::default(),
             reads_catalog: false,

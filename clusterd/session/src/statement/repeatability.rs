@@ -1,9 +1,10 @@
 //! How far a statement can run before the leader has been asked.
 
+use crate::statement::calls::{RoutineCalls, asks_for_more};
 use crate::statement::compiled::{Compiled, CompiledDml, DmlKind};
 use crate::statement::prepared::Prepared;
 use optimizer::optimize::{SelectExec, SelectPath};
-use planner::statement::SequenceCalls;
+use planner::plans::Effect;
 use syntax::ast::Statement;
 
 /// From the most to the least suitable for speculation.
@@ -20,7 +21,11 @@ pub enum Repeatability {
 impl Repeatability {
     pub fn of(prepared: &Prepared) -> Repeatability {
         let effects = Repeatability::of_effects(&prepared.compiled);
-        if prepared.reads_catalog || prepared.compiled.any_query(&mut reads_beyond_tables) {
+        // A pinned call could not move to the read point that a validation confirms.
+        if prepared.reads_catalog
+            || prepared.calls == RoutineCalls::AmongOthers
+            || prepared.compiled.any_query(&mut reads_beyond_tables)
+        {
             effects.max(Repeatability::Unchecked)
         } else {
             effects
@@ -29,10 +34,16 @@ impl Repeatability {
 
     fn of_effects(compiled: &Compiled) -> Repeatability {
         // Any call but a plain `nextval` may be one of `setval`, or of an advisory lock.
-        let mut calls = compiled.sequence_calls().flat_map(SequenceCalls::exprs);
+        // The statements of routines are judged one by one.
+        let is_call = |effect: &Effect| match effect {
+            Effect::Sequences(calls) => calls.sequences().is_empty(),
+            other => matches!(other, Effect::Steps(_) | Effect::Call { .. }),
+        };
         match compiled {
-            _ if calls.next().is_some() => Repeatability::Lasting,
-            Compiled::Select(select) if select.effects.is_empty() && select.as_of.is_none() => {
+            _ if asks_for_more(compiled) => Repeatability::Lasting,
+            Compiled::Select(select)
+                if select.effects.iter().all(is_call) && select.as_of.is_none() =>
+            {
                 Repeatability::Checked
             }
             Compiled::Dml(dml) if dml.reads_time => Repeatability::Unchecked,
@@ -66,7 +77,7 @@ pub fn is_write(statement: &Statement) -> bool {
 /// Whether the statement is a query or changes rows. Some other statements, such as PREPARE,
 /// outlast a rollback.
 pub fn is_query_or_write(statement: &Statement) -> bool {
-    matches!(statement, Statement::Query(_)) || is_write(statement)
+    matches!(statement, Statement::Query(_) | Statement::Call(_)) || is_write(statement)
 }
 
 /// Whether the statement neither reads nor overwrites rows, so that it follows no other transaction.
@@ -78,7 +89,7 @@ pub fn is_independent(prepared: &Prepared) -> bool {
         }
         Compiled::With(_) | Compiled::Plan(_) => false,
     };
-    uses_no_rows && !prepared.reads_catalog
+    uses_no_rows && !prepared.reads_catalog && prepared.calls == RoutineCalls::None
 }
 
 impl CompiledDml {

@@ -272,7 +272,7 @@ fn is_closed(expr: &ScalarExpr, has_operands: bool) -> bool {
             let is_body = |index| func.is(KnownFunc::WithOperands) && index + 1 == args.len();
             let mut args = args.iter().enumerate();
             !func.def().reads_catalog
-                && !func.def().asks_session
+                && func.folds()
                 && args.all(|(index, arg)| is_closed(arg, has_operands || is_body(index)))
         }
     }

@@ -11,6 +11,7 @@ use plan::scalar::{SECOND_DRAW, Unmaterializable};
 use plan::{Mir, ScalarExpr};
 use planner::SessionView;
 use planner::mir::time::{logical_now, replace_now};
+use planner::routine::trigger::FiringMode;
 use repr::{ColumnType, Datum, GlobalId, Row, SqlType};
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -34,9 +35,31 @@ pub fn with_values<T>(
             watched,
             numbers: attempt.numbers(),
             cancel: attempt.cancel,
+            firing: attempt.firing_mode(),
             is_single_use: Cell::new(false),
         })
     })
+}
+
+/// Whether the expression has values such as `now()`.
+pub fn has_session_values(expr: &ScalarExpr) -> bool {
+    let mut found = false;
+    expr.visit(&mut |part| found |= matches!(part, ScalarExpr::Unmaterializable(_)));
+    found
+}
+
+/// Puts those values into an expression, except `mz_now()`.
+pub fn fill_in(attempt: &Attempt<'_>, catalog: &Arc<Catalog>, expr: &mut ScalarExpr) {
+    // The most frequent one needs no view of the session.
+    let now = Datum::TimestampTz(statement_time(attempt));
+    expr.visit_mut_post(&mut |part| {
+        if *part == ScalarExpr::Unmaterializable(Unmaterializable::Now) {
+            *part = ScalarExpr::literal(now, SqlType::TimestampTz(None));
+        }
+    });
+    if has_session_values(expr) {
+        with_values(attempt, catalog, |values| values.put_into_scalar(expr));
+    }
 }
 
 /// `now()`: fixed at the start of a block.
@@ -65,6 +88,7 @@ pub struct StatementValues<'a> {
     pub numbers: &'a SessionNumbers,
     /// Cancels the planning when nobody waits for it any more.
     pub cancel: &'a CancelHandle,
+    pub firing: FiringMode,
     /// A value was used that the next statement of the same transaction may not have.
     pub is_single_use: Cell<bool>,
 }

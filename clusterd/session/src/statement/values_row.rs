@@ -80,6 +80,8 @@ mod tests {
         });
         let mir = Arc::new(Mir::Map { input, scalars });
         ValuesRow::of(&SelectExec {
+            stages: vec![],
+            reads_routines: false,
             footprint: Default::default(),
             path: SelectPath::Batch {
                 mir,

@@ -1,8 +1,12 @@
 //! The part of a transaction's state that concerns only the statement that is running.
 
 use super::copied_keys::CopiedKeys;
+use super::events::TableEvents;
 use super::pending::Pending;
+use catalog::Item;
+use planner::statement::{NEW_ROWS, OLD_ROWS};
 use repr::{Diff, GlobalId, Row};
+use state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -21,7 +25,16 @@ pub struct CurrentStatement {
     pending: Option<Pending>,
     /// The origin of the keys that a COPY FROM is writing, for error messages.
     copied: Option<CopiedKeys>,
+    /// Whether the statement does nothing but call routines, so that they need not be pinned.
+    only_calls: bool,
+    /// The state that the statement's queries read, if routines may have written since it began.
+    frozen: Option<Frozen>,
+    /// For the AFTER triggers, in the order in which the statement has reached their tables.
+    events: Vec<TableEvents>,
 }
+
+/// A scratch state; `None` if the transaction had none yet.
+pub(super) type Frozen = Option<Arc<State>>;
 
 /// Whether an autocommit statement has waited in a queue before this attempt, and for what.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,6 +49,63 @@ pub enum Queued {
 }
 
 impl CurrentStatement {
+    /// For a statement of a routine that this one calls. It sees the transition tables of its trigger.
+    pub(crate) fn for_nested(&self, is_stable: bool) -> CurrentStatement {
+        let transition = [OLD_ROWS, NEW_ROWS].into_iter();
+        let transition =
+            transition.filter_map(|id| Some((id, Arc::clone(self.computed_rows(id)?))));
+        CurrentStatement {
+            frozen: self.frozen.clone().filter(|_| is_stable),
+            computed_rows: transition.collect(),
+            ..CurrentStatement::default()
+        }
+    }
+
+    pub fn events_of(&mut self, table: &Arc<Item>) -> &mut TableEvents {
+        let at = self
+            .events
+            .iter()
+            .position(|of| of.table.id == table.id)
+            .unwrap_or_else(|| {
+                self.events.push(TableEvents::new(Arc::clone(table)));
+                self.events.len() - 1
+            });
+        &mut self.events[at]
+    }
+
+    pub fn has_events(&self) -> bool {
+        !self.events.is_empty()
+    }
+
+    pub fn take_events(&mut self) -> Vec<TableEvents> {
+        std::mem::take(&mut self.events)
+    }
+
+    pub fn only_calls(&self) -> bool {
+        self.only_calls
+    }
+
+    pub fn set_only_calls(&mut self, only_calls: bool) {
+        self.only_calls = only_calls;
+    }
+
+    pub(super) fn frozen(&self) -> Option<&Frozen> {
+        self.frozen.as_ref()
+    }
+
+    pub(super) fn freeze(&mut self, scratch: Option<&Arc<State>>) {
+        self.frozen.get_or_insert_with(|| scratch.cloned());
+    }
+
+    /// Whether the statement's plan has called routines, which may have changed anything.
+    pub fn has_called(&self) -> bool {
+        self.frozen.is_some()
+    }
+
+    pub(super) fn thaw(&mut self) {
+        self.frozen = None;
+    }
+
     pub fn is_writing(&self) -> bool {
         self.is_writing
     }
@@ -94,6 +164,10 @@ impl CurrentStatement {
         self.computed_rows.insert(relation, Arc::new(rows));
     }
 
+    pub fn share_computed_rows(&mut self, relation: GlobalId, rows: Arc<Vec<(Row, Diff)>>) {
+        self.computed_rows.insert(relation, rows);
+    }
+
     pub fn forget_computed_rows(&mut self, relation: GlobalId) {
         self.computed_rows.remove(&relation);
     }
@@ -106,7 +180,7 @@ impl CurrentStatement {
 
     /// Returns the changes of all parts.
     pub fn end_parts(&mut self) -> Pending {
-        self.computed_rows.clear();
+        (self.computed_rows).retain(|id, _| [OLD_ROWS, NEW_ROWS].contains(id));
         self.pending.take().unwrap_or_default()
     }
 

@@ -1,6 +1,7 @@
 //! Why one attempt at a statement ended, and whether another one may help.
 
 use crate::adapter::fair::ContentionKey;
+use repr::error::Cause;
 use repr::{ShardId, SqlError};
 use state::lock::Lock;
 use std::time::Duration;
@@ -81,7 +82,10 @@ impl Failure {
             | Failure::Rejected(error)
             | Failure::SnapshotTooOld(error)
             | Failure::PlanOutdated(error) => error,
-            Failure::Conflict(lost) if lost.of != ContentionKey::CATALOG => SqlError::conflict(),
+            Failure::Conflict(lost) if lost.of != ContentionKey::CATALOG => match lost.table {
+                Some(table) => SqlError::conflict().with_cause(Cause::Conflict(table)),
+                None => SqlError::conflict(),
+            },
             Failure::Queued(_)
             | Failure::LeavesRound(_)
             | Failure::Unconfirmed

@@ -272,6 +272,7 @@ impl Transaction {
             sequences: self.sequences.clone(),
             notifications: self.notifications.clone(),
             listening: vec![],
+            deferred_events: Default::default(),
             savepoints: Savepoints::default(),
             current: CurrentStatement::default(),
         })

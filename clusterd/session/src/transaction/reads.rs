@@ -179,6 +179,12 @@ impl ReadSet {
         self.innermost().extend(reads);
     }
 
+    /// Adds reads to an open scope, or to none.
+    pub(crate) fn add_to(&mut self, scope: Option<&ReadScope>, reads: Reads) {
+        let scope = scope.and_then(|scope| self.scopes.get_mut(scope.0));
+        scope.unwrap_or(&mut self.settled).extend(reads);
+    }
+
     /// Adds only the reads of the catalog.
     pub fn add_without_rows(&mut self, reads: Reads, _why: UncheckedRead) {
         self.add(Reads {

@@ -1,7 +1,7 @@
 //! Foreign keys: what a transaction's writes owe to them.
 //!
 //! `executor::transaction::scratch::write` notes which keys a statement refers to and which it
-//! removes. At the end of the statement `executor::transaction::references::settle_references`
+//! removes. At the end of the statement `executor::referential::settle_references`
 //! carries out the actions of foreign keys (CASCADE and others), which are writes like any other,
 //! and then checks the keys, or leaves that to COMMIT if a foreign key is deferred.
 //!

@@ -33,6 +33,8 @@ use state::State;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+/// The name of the server's own savepoints. Clients cannot name it, because it is no identifier.
+pub const INTERNAL_SAVEPOINT: &str = "";
 /// If more rows than this are undone or refused at a time, the whole table counts as read instead
 /// of their keys.
 const KEYS_MAX: usize = 1_000;
@@ -75,6 +77,7 @@ struct Savepoint {
     write_bytes: usize,
     /// How many notifications, and LISTEN and UNLISTEN statements there were before it.
     notifications: (usize, usize),
+    deferred_events: usize,
     /// Approximate memory of this savepoint and all older ones.
     bytes: usize,
 }
@@ -86,6 +89,12 @@ pub struct BlockMark {
     reads: ReadScope,
     has_read_point: bool,
     were_rolled_back: bool,
+}
+
+impl BlockMark {
+    pub fn position(&self, savepoints: &Savepoints) -> usize {
+        savepoints.position(self.savepoint)
+    }
 }
 
 /// The catalog and the tables as a transaction sees them between two of its statements.
@@ -150,6 +159,11 @@ impl Savepoints {
         self.open.last().map_or(0, |newest| newest.bytes)
     }
 
+    /// The position of the open savepoint with this number.
+    pub fn position(&self, number: u64) -> usize {
+        self.open.partition_point(|open| open.number < number)
+    }
+
     /// The position of the newest savepoint with this name.
     pub fn find(&self, name: &str) -> Result<usize> {
         let found = self.open.iter().rposition(|s| s.name == name);
@@ -208,7 +222,8 @@ impl Transaction {
         SAVEPOINT_BYTES + settings + objects * OBJECT_BYTES
     }
 
-    pub fn set_savepoint(&mut self, name: &str, settings: SavedSettings) {
+    /// Returns its number.
+    pub fn set_savepoint(&mut self, name: &str, settings: SavedSettings) -> u64 {
         let bytes = self.savepoints.bytes() + self.savepoint_bytes(&settings);
         let has_writes = self.savepoints.have_writes() || !self.writes.by_shard().is_empty();
         self.savepoints.count += 1;
@@ -233,8 +248,10 @@ impl Transaction {
             has_writes,
             write_bytes: self.writes.bytes(),
             notifications: (self.notifications.count(), self.listening.len()),
+            deferred_events: self.deferred_events.count(),
             bytes,
         });
+        self.savepoints.count
     }
 
     /// Removes the savepoint at this position and all later ones, and keeps what was done since.
@@ -275,13 +292,9 @@ impl Transaction {
         self.savepoints.newest() == Some(mark.savepoint)
     }
 
-    fn position_of(&self, mark: &BlockMark) -> usize {
-        (self.savepoints.open).partition_point(|open| open.number < mark.savepoint)
-    }
-
     /// Releases the savepoint of the mark, and keeps all that was done since.
     pub fn keep_since(&mut self, mark: BlockMark) {
-        self.release(self.position_of(&mark));
+        self.release(mark.position(&self.savepoints));
         let reads = self.reads.close_scope(mark.reads);
         self.reads.add(reads);
         self.shrink();
@@ -289,17 +302,21 @@ impl Transaction {
 
     /// Completes a rollback to the savepoint of the mark, and releases it.
     pub fn forget_since(&mut self, mark: BlockMark) {
-        let at = self.position_of(&mark);
-        let savepoint = &self.savepoints.open[at];
-        self.references.forget_uses(savepoint.key_uses);
-        self.catalog_changes.history_mut().truncate(savepoint.steps);
-        self.release(at);
+        self.forget_savepoint(mark.position(&self.savepoints), mark.were_rolled_back);
         drop(self.reads.close_scope(mark.reads));
-        self.savepoints.were_rolled_back = mark.were_rolled_back;
         if !mark.has_read_point {
             self.snapshot = Snapshot::default();
             self.status.set_read_committed(false);
         }
+    }
+
+    /// Releases a savepoint after a rollback to it of which the client knows nothing.
+    pub(super) fn forget_savepoint(&mut self, at: usize, were_rolled_back: bool) {
+        let savepoint = &self.savepoints.open[at];
+        self.references.forget_uses(savepoint.key_uses);
+        self.catalog_changes.history_mut().truncate(savepoint.steps);
+        self.release(at);
+        self.savepoints.were_rolled_back = were_rolled_back;
     }
 
     /// Ends all savepoints at COMMIT.
@@ -338,9 +355,12 @@ impl Transaction {
         let (sent, listening) = savepoint.notifications;
         self.notifications.truncate(sent);
         self.listening.truncate(listening);
+        self.deferred_events
+            .undo(savepoint.number, savepoint.deferred_events);
         self.status.set_read_only(savepoint.read_only);
         self.restore_catalog(catalog);
         self.current.set_copied(None);
+        self.current.take_events();
         self.status.recover();
         restored
     }

@@ -157,6 +157,19 @@ impl Transaction {
         !self.status.is_read_committed() && self.snapshot.recent_sources.contains(&source)
     }
 
+    /// As [`Snapshot::view`], without the writes of the routines that the running statement has called.
+    pub fn statement_view<'a>(&'a self, point: &'a ReadPoint) -> (&'a Arc<State>, Timestamp) {
+        match self.current.frozen() {
+            None => self.snapshot.view(point),
+            Some(Some(scratch)) => (scratch, scratch.last_ts()),
+            Some(None) => (&point.state, point.ts),
+        }
+    }
+
+    pub(crate) fn freeze_statement(&mut self) {
+        self.current.freeze(self.snapshot.scratch());
+    }
+
     /// Applies a step of the transaction to its scratch state. The inner error is a violated
     /// constraint.
     pub fn apply_to_scratch(

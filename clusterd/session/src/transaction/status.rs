@@ -168,6 +168,11 @@ impl BlockStatus {
         }
     }
 
+    /// Whether the next statement is the first one of a transaction that has had no BEGIN.
+    pub fn is_at_start(&self) -> bool {
+        self.is_single() || self.block() == TransactionBlock::Implicit && self.statements == 0
+    }
+
     /// Refuses a statement that cannot run in a transaction block. In an implicit transaction it
     /// must be the first.
     pub fn check_alone(&self, statement: &str) -> Result<()> {

@@ -47,7 +47,7 @@ impl<'a> Declaration<'a> {
         match part {
             FunctionPart::Arguments => Some(self.arguments(true)),
             FunctionPart::IdentityArguments => Some(self.arguments(false)),
-            FunctionPart::Result => Some(self.result()),
+            FunctionPart::Result => (!self.function.is_procedure()).then(|| self.result()),
             FunctionPart::Definition => Some(self.definition()),
             FunctionPart::SqlBody => sql_body(self.function),
             FunctionPart::Default(number) => self.default(
@@ -68,6 +68,7 @@ impl<'a> Declaration<'a> {
 
     fn parameter(&self, parameter: &Parameter, with_default: bool) -> String {
         let mode = match parameter.mode {
+            Mode::In if self.function.is_procedure() => "IN ",
             Mode::In | Mode::Table => "",
             Mode::Out => "OUT ",
             Mode::InOut => "INOUT ",
@@ -112,17 +113,21 @@ impl<'a> Declaration<'a> {
 
     fn definition(&self) -> String {
         let name = full_name(&self.names.catalog, self.function);
-        let (arguments, result) = (self.arguments(true), self.result());
+        let (kind, language) = (self.function.kind.name(), self.function.language.name());
+        let (keyword, arguments) = (kind.to_uppercase(), self.arguments(true));
+        let result = self
+            .part(FunctionPart::Result)
+            .map_or_else(String::new, |ty| format!(" RETURNS {ty}\n"));
         let options = option_lines(&self.function.options);
         let body = sql_body(self.function).unwrap_or_else(|| {
-            let (sql, mut tag) = (&self.function.body.sql, "$function".to_owned());
+            let (sql, mut tag) = (&self.function.body.sql, format!("${kind}"));
             while sql.contains(&tag) {
                 tag.push('x');
             }
             format!("AS {tag}${sql}{tag}$")
         });
         format!(
-            "CREATE OR REPLACE FUNCTION {name}({arguments})\n RETURNS {result}\n LANGUAGE sql\n{options}{body}\n"
+            "CREATE OR REPLACE {keyword} {name}({arguments})\n{result} LANGUAGE {language}\n{options}{body}\n"
         )
     }
 }
@@ -136,6 +141,8 @@ fn option_lines(options: &Options) -> String {
         is_leakproof,
         cost,
         rows,
+        is_definer,
+        settings,
     } = options;
     let mut text = [
         match volatility {
@@ -149,6 +156,7 @@ fn option_lines(options: &Options) -> String {
             Parallel::Unsafe => "",
         },
         if *is_strict { " STRICT" } else { "" },
+        if *is_definer { " SECURITY DEFINER" } else { "" },
         if *is_leakproof { " LEAKPROOF" } else { "" },
     ]
     .concat();
@@ -161,5 +169,10 @@ fn option_lines(options: &Options) -> String {
         let path: Vec<String> = path.iter().map(|schema| quote_literal(schema)).collect();
         text.push_str(&format!(" SET search_path TO {}\n", path.join(", ")));
     }
+    text.extend(
+        settings
+            .iter()
+            .map(|(name, value)| format!(" SET {} TO {}\n", quote(name), quote_literal(value))),
+    );
     text
 }

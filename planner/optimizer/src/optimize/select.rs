@@ -39,6 +39,7 @@ use plan::mir::Id;
 use plan::{Finishing, Mfp, Mir, ScalarExpr};
 use planner::mir::level::scalar_at_level;
 use planner::mir::visit_scalars;
+use planner::statement::stages::Stage;
 use repr::codec::encode;
 use repr::{ClusterId, ColumnType, Diff, GlobalId, Row, ShardId, SqlError};
 use std::collections::BTreeSet;
@@ -105,6 +106,10 @@ pub struct SelectExec {
     pub depends_on: BTreeSet<GlobalId>,
     /// How many parameters must be bound.
     pub param_count: usize,
+    /// They run first, and `path` reads their rows. `depends_on` includes their objects.
+    pub stages: Vec<Stage<SelectExec>>,
+    /// Whether `path` needs the results of routines that only read.
+    pub reads_routines: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -255,6 +260,21 @@ fn reads_catalog(mir: &Mir) -> bool {
     found
 }
 
+fn reads_routines(mir: &Mir) -> bool {
+    let mut found = false;
+    mir.visit(&mut |node| visit_scalars(node, &mut |root| found |= calls_routine(root)));
+    found
+}
+
+/// Whether the session has to run a routine for the expression.
+pub fn calls_routine(expr: &ScalarExpr) -> bool {
+    let mut found = false;
+    expr.visit(&mut |e| {
+        found |= matches!(e, ScalarExpr::Call { func, .. } if func.calls_routine())
+    });
+    found
+}
+
 /// Whether evaluating the expression looks into the session's catalog.
 pub fn looks_into_catalog(expr: &ScalarExpr) -> bool {
     let mut found = false;
@@ -306,7 +326,10 @@ impl SelectExec {
         let SelectPath::Batch { mir, inputs } = &self.path else {
             return None;
         };
-        let input = inputs.values().next().filter(|_| is_row_by_row(mir))?;
+        let input = inputs
+            .values()
+            .next()
+            .filter(|_| is_row_by_row(mir) && !self.calls_routines())?;
         let stored = input.stored.as_ref()?;
         input.arrangements.is_empty().then_some((stored.shard, mir))
     }
@@ -314,6 +337,18 @@ impl SelectExec {
     /// Whether running the plan looks into the session's catalog by a function, rather than by
     /// reading a system relation.
     pub fn looks_into_catalog(&self) -> bool {
+        let of_stage = |stage: &Stage<SelectExec>| {
+            stage.input.looks_into_catalog() || stage.steps.exprs().any(looks_into_catalog)
+        };
+        self.stages.iter().any(of_stage) || self.path_looks_into_catalog()
+    }
+
+    /// Whether the session has to run routines for the query's rows.
+    pub fn calls_routines(&self) -> bool {
+        self.reads_routines || !self.stages.is_empty()
+    }
+
+    fn path_looks_into_catalog(&self) -> bool {
         match &self.path {
             SelectPath::Batch { mir, .. } => reads_catalog(mir),
             SelectPath::Constant { .. }
@@ -377,6 +412,8 @@ impl<'a> Chooser<'a> {
         let mut depends_on = reads;
         depends_on.extend(&self.made_from);
         let mut exec = SelectExec {
+            stages: vec![],
+            reads_routines: matches!(&path, SelectPath::Batch { mir, .. } if reads_routines(mir)),
             path,
             finishing: Arc::new(self.finishing.clone()),
             footprint: self.footprint.clone(),

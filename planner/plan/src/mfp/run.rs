@@ -441,8 +441,12 @@ impl MfpPlan {
         row: RowRef<'_>,
         output: &mut RowPacker,
     ) -> Result<Option<Interval>, SqlError> {
-        let Some((row, interval)) = self.mfp.eval_temporal(&self.ctx, &row.unpack())? else {
-            return Ok(None);
+        let is_skipped = |error| (self.ctx.call_results.iter()).any(|of| of.skips(error));
+        let (row, interval) = match self.mfp.eval_temporal(&self.ctx, &row.unpack()) {
+            Ok(Some(found)) => found,
+            Ok(None) => return Ok(None),
+            Err(ref error) if is_skipped(error) => return Ok(None),
+            Err(error) => return Err(error),
         };
         output.extend_row(row.as_ref());
         Ok(Some(interval))

@@ -105,6 +105,8 @@ pub trait CatalogFns: fmt::Debug + Send + Sync {
     fn index_definition(&self, index: u32, column: i32, pretty: bool) -> Option<String>;
     /// `pretty`: without parentheses that only a parser needs.
     fn constraint_definition(&self, constraint: u32, pretty: bool) -> Option<String>;
+    /// `CREATE TRIGGER`. `pretty`: as for constraints, and without the schemas of visible names.
+    fn trigger_definition(&self, trigger: u32, pretty: bool) -> Option<String>;
     /// The query of a view or materialized view.
     fn view_definition(&self, view: u32) -> Option<String>;
     /// `CREATE RULE` of a view.
@@ -497,6 +499,14 @@ pub(super) static TABLE: &[FuncDef] = &[
             c.constraint_definition(a[0].unwrap_oid(), pretty)
         }
     ),
+    text_of!(
+        "trigger_definition",
+        |c: &dyn CatalogFns, a: &[Datum<'_>]| {
+            let pretty = a.get(1).is_some_and(|pretty| pretty.unwrap_bool());
+            c.trigger_definition(a[0].unwrap_oid(), pretty)
+        }
+    )
+    .since(repr::Level(4)),
     text_of!("pg_get_viewdef", |c: &dyn CatalogFns, a: &[Datum<'_>]| c
         .view_definition(a[0].unwrap_oid())),
     FuncDef::fallible("pg_get_viewdef_name", view_definition_by_name)
@@ -616,7 +626,7 @@ pub(super) static TABLE: &[FuncDef] = &[
     .corrects("description", Level(1)),
     // The version of release 0.1.0, which has no comments.
     FuncDef::strict("description", |_, _, _, _| Ok(Datum::Null)).nullable(),
-    // Definitions of kinds of objects that do not exist: triggers, partitions, extended statistics,
+    // Definitions of kinds of objects that do not exist: partitions, extended statistics,
     // grants.
     FuncDef::strict("no_such_object", |_, _, _, _| Ok(Datum::Null)).nullable(),
     // Kinds of relations that do not exist: published ones, those of other sessions.

@@ -16,6 +16,7 @@ use super::func::{EvalFn, Func, Kind, LazyKind, deferred};
 use super::{ScalarExpr, Unmaterializable, operands};
 use crate::effort::{hold_row, unlimited_effort};
 use crate::guard::blaming;
+use crate::routine::inline::{self, Body};
 use repr::{Datum, RowArena, SqlError, SqlState, SqlType};
 use smallvec::SmallVec;
 
@@ -26,6 +27,16 @@ pub(crate) trait Columns<'a> {
     /// See [`operands`].
     fn operand(&self, _index: usize) -> Result<Datum<'a>, SqlError> {
         Err(operands::unbound())
+    }
+
+    /// See [`crate::routine`].
+    fn variable(&self, _index: usize) -> Result<Datum<'a>, SqlError> {
+        Err(operands::unbound())
+    }
+
+    /// The routine in whose body the expression stands.
+    fn routine(&self) -> Option<Body<'a>> {
+        None
     }
 }
 
@@ -84,6 +95,18 @@ impl ScalarExpr {
                 }
                 Kind::Lazy(LazyKind::ErrorOf) => {
                     deferred::error_of(args[0].eval_in(ctx, columns, arena), arena)
+                }
+                Kind::Lazy(LazyKind::Routine) => inline::call(args, ctx, columns, arena),
+                Kind::Lazy(LazyKind::Recursion) => {
+                    let body = columns.routine().ok_or_else(operands::unbound)?;
+                    body.call(args, ctx, columns, arena)
+                }
+                Kind::Lazy(LazyKind::Variable) => {
+                    let number = args.first().map(|of| argument(of, ctx, columns, arena));
+                    match number {
+                        Some(Ok(Datum::Oid(number))) => columns.variable(number as usize),
+                        _ => Err(operands::unbound()),
+                    }
                 }
                 Kind::Lazy(LazyKind::Operand) => {
                     columns.operand(self.as_operand().ok_or_else(operands::unbound)?)

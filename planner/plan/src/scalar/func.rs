@@ -34,6 +34,7 @@ mod json;
 mod known;
 mod libraries;
 mod number;
+mod routine;
 mod sequence;
 mod session;
 mod system_info;
@@ -86,6 +87,12 @@ pub enum LazyKind {
     OrNull,
     /// The error of the argument, as a value.
     ErrorOf,
+    /// A routine with its body: see [`crate::routine`].
+    Routine,
+    /// A call of the routine in whose body it stands.
+    Recursion,
+    /// A variable of that routine.
+    Variable,
 }
 
 /// One function.
@@ -236,6 +243,23 @@ impl FuncDef {
         matches!(self.kind, Kind::Lazy(LazyKind::Operand))
     }
 
+    /// Whether a call over constants is itself a constant, which planning may compute. A routine
+    /// is not: it might never end.
+    pub fn folds(&self) -> bool {
+        use LazyKind::{Operand, Recursion, Routine, Variable};
+        !matches!(
+            self.kind,
+            Kind::Lazy(Operand | Routine | Recursion | Variable)
+        ) && !self.asks_session
+            && !self.calls_routine()
+    }
+
+    /// Whether the session runs a user's routine for a call.
+    pub fn calls_routine(&self) -> bool {
+        (self.asks_session || self.reads_catalog)
+            && [KnownFunc::CallRoutine.name(), KnownFunc::ReadRoutine.name()].contains(&self.name)
+    }
+
     /// Whether a call succeeds even if its argument fails.
     pub fn catches_errors(&self) -> bool {
         matches!(self.kind, Kind::Lazy(LazyKind::OrNull | LazyKind::ErrorOf))
@@ -296,6 +320,7 @@ pub fn all() -> impl Iterator<Item = &'static FuncDef> {
         number::random::TABLE,
         aggregate::reach::TABLE,
         text::regex::TABLE,
+        routine::TABLE,
         sequence::TABLE,
         session::TABLE,
         text::similar::TABLE,

@@ -17,6 +17,7 @@
 use super::ScalarExpr;
 use super::eval::{Columns, EvalCtx};
 use crate::KnownFunc;
+use crate::routine::inline::Body;
 use repr::{Datum, RowArena, SqlError, SqlState};
 use smallvec::SmallVec;
 use std::cell::OnceCell;
@@ -82,6 +83,14 @@ impl<'a, C: Columns<'a> + ?Sized> Columns<'a> for Scope<'_, 'a, C> {
         let operand = self.operands.get(index).ok_or_else(unbound)?;
         let evaluate = || operand.eval_in(self.ctx, self.outer, self.arena);
         self.values[index].get_or_init(evaluate).clone()
+    }
+
+    fn variable(&self, index: usize) -> Result<Datum<'a>, SqlError> {
+        self.outer.variable(index)
+    }
+
+    fn routine(&self) -> Option<Body<'a>> {
+        self.outer.routine()
     }
 }
 

@@ -1,12 +1,12 @@
-//! The requests that sequence functions, advisory lock functions and `pg_notify` make to the
-//! session.
+//! The requests that sequence functions, advisory lock functions, `pg_notify` and calls of users'
+//! routines make to the session.
 //!
 //! `nextval` may have to wait until numbers are reserved, and evaluation never waits. So an
 //! evaluation that meets such a call ends, and tells what was asked. The session finds the answer
 //! and evaluates the expression again, with all answers so far. Each call is asked once: an
 //! expression is a function of its row and the answers.
 
-use repr::{SqlError, SqlState};
+use repr::{Datum, Row, RowArena, SqlError, SqlState};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// A call of such a function. Sequences are OIDs.
@@ -37,6 +37,10 @@ pub enum SequenceCall {
     Stop { pid: i32, terminate: bool },
     /// `pg_stat_statements_reset()`.
     ResetStatements,
+    /// `gen_random_bytes(count)`. The random values of plans are predictable from each other.
+    RandomBytes(usize),
+    /// A user's routine: its signature, and then its arguments.
+    Routine(Row),
 }
 
 /// A call of a function of advisory locks.
@@ -105,7 +109,8 @@ pub struct SequenceAnswers(Mutex<AnswerLog>);
 
 #[derive(Debug, Default)]
 struct AnswerLog {
-    answers: Vec<Option<i64>>,
+    /// Each is a row with one column.
+    answers: Vec<Row>,
     /// How many of them this evaluation has used.
     used: usize,
     /// The call that has no answer yet.
@@ -134,13 +139,17 @@ impl SequenceAnswers {
     }
 
     /// Answers the call that [`SequenceAnswers::evaluate`] has returned.
-    pub fn answer(&self, value: Option<i64>) {
+    pub fn answer(&self, value: Row) {
         self.asked().answers.push(value);
     }
 
     /// The answer to a call, or an error that ends the evaluation. AND and OR pass over errors, so
     /// there may be further calls until it ends.
-    pub(crate) fn ask(&self, call: SequenceCall) -> Result<Option<i64>, SqlError> {
+    pub(crate) fn ask<'a>(
+        &self,
+        call: SequenceCall,
+        arena: &'a RowArena,
+    ) -> Result<Datum<'a>, SqlError> {
         let mut asked = self.asked();
         let AnswerLog {
             answers,
@@ -150,14 +159,19 @@ impl SequenceAnswers {
         if open.is_none() {
             if let Some(answer) = answers.get(*used) {
                 *used += 1;
-                return Ok(*answer);
+                return Ok(arena.make_datum(|packer| packer.extend_row(answer.as_ref())));
             }
             *open = Some(call);
         }
-        Err(SqlError::new(
-            SqlState::INTERNAL_ERROR,
-            "a sequence was not asked yet",
-        ))
+        Err(SqlError::internal("the session was not asked yet"))
+    }
+
+    /// As [`SequenceAnswers::ask`], for the calls whose answer is an int8 or NULL.
+    pub(crate) fn ask_number(&self, call: SequenceCall) -> Result<Option<i64>, SqlError> {
+        Ok(match self.ask(call, &RowArena::new())? {
+            Datum::Int64(number) => Some(number),
+            _ => None,
+        })
     }
 }
 
@@ -207,7 +221,7 @@ mod tests {
                 match asked.evaluate(|| either.eval(&ctx, &[], &arena)) {
                     Ok(value) => break value,
                     Err(call) => {
-                        asked.answer(Some(answers[calls.len()]));
+                        asked.answer(Row::pack_slice(&[Datum::Int64(answers[calls.len()])]));
                         calls.push(call);
                     }
                 }

@@ -63,6 +63,7 @@ impl SqlError {
     /// Also right for errors from other nodes: it depends only on the code.
     pub fn kind(&self) -> ErrorKind {
         match self.sqlstate {
+            _ if self.is_raised() => ErrorKind::Other,
             SqlState::TRANSACTION_RESOLUTION_UNKNOWN => ErrorKind::UnknownOutcome,
             SqlState::INVALID_PASSWORD => ErrorKind::WrongPassword,
             SqlState::UNDEFINED_OBJECT => ErrorKind::UndefinedObject,
@@ -76,6 +77,16 @@ impl SqlError {
             SqlState::CANNOT_CONNECT_NOW => ErrorKind::Unreachable,
             _ => ErrorKind::Other,
         }
+    }
+
+    /// Whether a user's code has raised the error.
+    pub fn is_raised(&self) -> bool {
+        self.cause == Some(Cause::Raised)
+    }
+
+    /// Whether the server asks for the transaction to run again.
+    pub fn is_conflict(&self) -> bool {
+        self.sqlstate == SqlState::SERIALIZATION_FAILURE && !self.fatal && !self.is_raised()
     }
 
     /// Whether the time to read is earlier than the history that is kept.

@@ -223,5 +223,7 @@ features! {
         CommonFrontiers,
         /// The keep-alives of the control lane stand for those of the Raft, peek and bulk lanes.
         QuietLanes,
+        /// Procedures, triggers, and functions that are not one query in SQL.
+        Routines,
     }
 }

@@ -482,6 +482,44 @@ pub fn assign_part(
 ) -> Result<HirScalar, SqlError> {
     let ctx = Ctx::new(scope, Env::root(), "UPDATE");
     let at = position(new.span());
+    if matches!(new, Expr::Identifier(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("default"))
+    {
+        let message = "cannot set an array element to DEFAULT";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
+    }
+    with_part(
+        qcx,
+        &ctx,
+        column,
+        name,
+        steps,
+        plan_expr(qcx, &ctx, new)?,
+        at,
+    )
+}
+
+/// As [`assign_part`], for a variable of a routine.
+pub(crate) fn assign_value_to_part(
+    qcx: &QueryContext<'_>,
+    variable: Typed,
+    name: &str,
+    steps: &[AccessExpr],
+    value: Typed,
+) -> Result<HirScalar, SqlError> {
+    let scope = Scope::default();
+    let ctx = Ctx::new(&scope, Env::root(), "UPDATE");
+    with_part(qcx, &ctx, variable, name, steps, value, 0)
+}
+
+fn with_part(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    column: Typed,
+    name: &str,
+    steps: &[AccessExpr],
+    value: Typed,
+    at: usize,
+) -> Result<HirScalar, SqlError> {
     match &column.ty {
         ty if *ty == SqlType::Jsonb || ty.element().is_some() => {}
         ty => {
@@ -492,14 +530,8 @@ pub fn assign_part(
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
         }
     }
-    if matches!(new, Expr::Identifier(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("default"))
-    {
-        let message = "cannot set an array element to DEFAULT";
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
-    }
-    let value = plan_expr(qcx, &ctx, new)?;
     if column.ty != SqlType::Jsonb {
-        return assign_array_part(qcx, &ctx, column, name, steps, value);
+        return assign_array_part(qcx, ctx, column, name, steps, value);
     }
     let value = qcx
         .coercer()
@@ -511,7 +543,7 @@ pub fn assign_part(
             let message = "jsonb subscript does not support slices";
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(at));
         };
-        let index = plan_expr(qcx, &ctx, index)?;
+        let index = plan_expr(qcx, ctx, index)?;
         expects_array.get_or_insert(matches!(index.ty, SqlType::Int16 | SqlType::Int32));
         subscripts.push(jsonb_subscript(qcx, index)?);
     }

@@ -6,11 +6,12 @@ use crate::func;
 use crate::hir::{ColumnRef, Hir, HirAggregate, HirScalar};
 use crate::query::expr::plan_expr;
 use crate::query::expr::special::compare_rows;
-use crate::query::function::sequence_fn::note_subquery;
+use crate::query::function::sequence_fn::{note_subquery, sequence_use};
 use crate::query::{
     Ctx, Env, PlannedQuery, QueryContext, as_relation, concrete_outputs, plan_query,
 };
 use crate::scope::{Scope, ScopeColumn};
+use crate::statement::stages::{calls_routines, make_repeatable};
 use crate::types::cast;
 use crate::types::coerce::Typed;
 use plan::AggregateFunc;
@@ -54,7 +55,13 @@ pub(crate) fn scalar_subquery(
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at.saturating_sub(1)));
     };
     let (ty, names) = (column.ty.ty.clone(), scope.names_of(0));
-    let value = match single_expression(hir) {
+    // Without a column of the row around it, a routine is called once for all rows.
+    let calls_once = sequence_use(qcx).routines > 0 && !hir.is_correlated() && calls_routines(&hir);
+    let value = match if calls_once {
+        Err(hir)
+    } else {
+        single_expression(hir)
+    } {
         Ok(expr) => {
             note_subquery(qcx, &expr);
             expr
@@ -72,7 +79,12 @@ pub fn row_subquery(
     clause: &'static str,
 ) -> Result<Vec<Typed>, SqlError> {
     let ctx = Ctx::new(scope, Env::root(), clause);
-    let (hir, scope) = nested_query(qcx, &ctx, query)?;
+    let (mut hir, scope) = nested_query(qcx, &ctx, query)?;
+    // Each column evaluates the subquery.
+    if scope.columns.len() > 1 && sequence_use(qcx).routines > 0 {
+        let place = "a subquery that assigns several columns";
+        make_repeatable(qcx.session.catalog, &mut hir, place)?;
+    }
     let columns = scope.columns.iter().enumerate();
     let value = |(i, column): (usize, &ScopeColumn)| {
         let ty = column.ty.ty.clone();

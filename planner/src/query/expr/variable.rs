@@ -1,65 +1,109 @@
-//! Variables of PL/pgSQL blocks. They are parameters that have names.
+//! The variables of the routine in which a text stands.
 
 use super::record;
 use crate::hir::HirScalar;
 use crate::query::QueryContext;
+use crate::routine::ValueType;
 use crate::types::coerce::Typed;
-use crate::types::fields::FieldNames;
-use repr::{SqlError, SqlState, SqlType};
+use plan::routine::Variable;
+use repr::{Datum, SqlError, SqlState, SqlType};
+use syntax::ast::plpgsql::VariableConflict;
 
-/// Resolves `name` or `name.field` as a variable. Inner blocks are searched first.
-pub(super) fn variable(
+/// Resolves `[label.]name[.field]`. Inner blocks are searched first.
+pub(crate) fn variable(
     qcx: &QueryContext<'_>,
-    name: &str,
-    field: Option<&str>,
+    names: &[String],
 ) -> Result<Option<Typed>, SqlError> {
     let params = qcx.params.borrow();
-    let variables = params.variables();
-    let Some(last) = variables.iter().rposition(|v| v.name == name) else {
+    let Some(scope) = &params.scope else {
         return Ok(None);
     };
-    let value = |index: usize| {
-        let ty = params.get(index).cloned().unwrap_or(SqlType::Unknown);
-        Typed::new(HirScalar::Param(index, ty.clone()), ty)
-    };
-    if variables[last].field.is_none() {
-        return Ok(field.is_none().then(|| value(last)));
-    }
-    // The fields of a record stand side by side.
-    let others = variables[..last].iter().rposition(|v| v.name != name);
-    let fields = others.map_or(0, |other| other + 1)..=last;
-    if let Some(field) = field {
-        let mut fields = fields.rev();
-        let found = fields.find(|index| variables[*index].field.as_deref() == Some(field));
-        return match found {
-            Some(index) => Ok(Some(value(index))),
-            None => {
-                let message = format!("record \"{name}\" has no field \"{field}\"");
-                Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message))
-            }
+    let variables = scope.variables.as_deref().unwrap_or_default();
+    for (index, (binding, ty)) in variables.iter().enumerate().rev() {
+        let fields = binding.fields_in(names);
+        let Some(fields) = fields.filter(|of| of.is_empty() || ty.ty.fields().is_some()) else {
+            continue;
         };
+        let mut value = match scope.reads_directly {
+            true => read_variable(binding.variable, ty),
+            false => ty.value(HirScalar::Param(index, ty.ty.clone())),
+        };
+        for field in fields {
+            let (at, _) = field_of(binding.name(), &ValueType::of_value(&value), field)?;
+            value = record::numbered(&value, at)?;
+        }
+        return Ok(Some(value));
     }
-    let names = variables[fields.clone()].iter().map(|v| v.field.clone());
-    let names = names.map(|name| (name.unwrap_or_default(), FieldNames::default()));
-    let names = FieldNames::new(names);
-    Ok(Some(record(fields.map(value).collect())?.named(names)))
+    Ok(None)
 }
 
-/// 42702 if the name of a column is also that of a variable.
-pub(super) fn check_no_variable(
-    qcx: &QueryContext<'_>,
-    name: &str,
-    field: Option<&str>,
-) -> Result<(), SqlError> {
-    let params = qcx.params.borrow();
-    let mut variables = params.variables().iter();
-    let is_same =
-        |v: &crate::Variable| v.name == name && (field.is_none() || v.field.as_deref() == field);
-    if !variables.any(is_same) {
-        return Ok(());
+/// Resolves `$n`, unless the text has parameters of its own.
+pub(super) fn numbered(qcx: &QueryContext<'_>, name: &str) -> Result<Option<Typed>, SqlError> {
+    if (qcx.params.borrow().scope.as_ref()).is_none_or(|scope| scope.variables.is_none()) {
+        return Ok(None);
     }
-    let name = field.map_or(name.to_owned(), |field| format!("{name}.{field}"));
-    let message = format!("column reference \"{name}\" is ambiguous");
+    let missing = || {
+        let message = format!("there is no parameter {name}");
+        SqlError::new(SqlState::UNDEFINED_PARAMETER, message)
+    };
+    variable(qcx, &[name.to_owned()])?
+        .ok_or_else(missing)
+        .map(Some)
+}
+
+/// For names that mean a column: the variable that they mean instead, if there is one.
+///
+/// # Errors
+/// 42702 if they may mean both.
+pub(super) fn instead_of_column(
+    qcx: &QueryContext<'_>,
+    names: &[String],
+) -> Result<Option<Typed>, SqlError> {
+    let conflict = qcx
+        .params
+        .borrow()
+        .scope
+        .as_ref()
+        .map(|scope| scope.conflict);
+    let found = match conflict {
+        None | Some(VariableConflict::UseColumn) => None,
+        Some(_) => variable(qcx, names).ok().flatten(),
+    };
+    if found.is_none() || conflict == Some(VariableConflict::UseVariable) {
+        return Ok(found);
+    }
+    let message = format!("column reference \"{}\" is ambiguous", names.join("."));
     Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, message)
         .with_detail("It could refer to either a PL/pgSQL variable or a table column."))
+}
+
+/// The value of a variable, for an expression that the interpreter of routines evaluates.
+pub(crate) fn read_variable(variable: Variable, ty: &ValueType) -> Typed {
+    let number = HirScalar::literal(Datum::Oid(variable), SqlType::Oid);
+    ty.value(HirScalar::call("variable", vec![number], ty.ty.clone()))
+}
+
+/// The position and the type of a field of the variable with this name and type.
+pub(crate) fn field_of(
+    variable: &str,
+    ty: &ValueType,
+    field: &str,
+) -> Result<(usize, ValueType), SqlError> {
+    if ty.is_unassigned() {
+        let message = format!("record \"{variable}\" is not assigned yet");
+        return Err(
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_detail("The tuple structure of a not-yet-assigned record is indeterminate."),
+        );
+    }
+    ty.field_named(field).ok_or_else(|| match ty.ty.fields() {
+        Some(_) => {
+            let message = format!("record \"{variable}\" has no field \"{field}\"");
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+        }
+        None => {
+            let message = format!("\"{variable}.{field}\" is not a known variable");
+            SqlError::new(SqlState::SYNTAX_ERROR, message)
+        }
+    })
 }

@@ -275,7 +275,7 @@ fn gen_salt(qcx: &QueryContext<'_>, args: Vec<Typed>, at: usize) -> Result<Typed
 }
 
 /// The text in which a value is shown, which for some types is not that of a cast.
-fn text_form(qcx: &QueryContext<'_>, arg: Typed) -> Result<HirScalar, SqlError> {
+pub(crate) fn text_form(qcx: &QueryContext<'_>, arg: Typed) -> Result<HirScalar, SqlError> {
     match arg.ty {
         // With its padding.
         SqlType::Char(_) => cast::call("relabel", vec![arg.expr], SqlType::Text),

@@ -55,6 +55,7 @@ pub(super) fn lock_function(
             ("pg_advisory_unlock_all" | "pg_stat_statements_reset", _, 0) => {
                 (name, &[], SqlType::Void)
             }
+            ("gen_random_bytes", _, 1) => (name, &int4[..1], SqlType::Bytea),
             ("pg_cancel_backend", _, 1) => (name, &int4[..1], SqlType::Bool),
             // The second one says how long to wait, and nobody waits.
             ("pg_terminate_backend", _, 1 | 2) => (name, &int4[..1], SqlType::Bool),

@@ -25,6 +25,8 @@ pub struct SequenceUse {
     pub by_row: bool,
     /// One of them stands in a subquery that is evaluated once for all rows.
     pub once: bool,
+    /// The calls of routines that the session makes for each row. They are not among `calls`.
+    pub routines: usize,
 }
 
 pub fn sequence_use(qcx: &QueryContext<'_>) -> SequenceUse {
@@ -38,15 +40,20 @@ pub(crate) fn reset_sequence_use(qcx: &QueryContext<'_>) {
 
 /// Notes a call that is planned elsewhere.
 pub fn count_sequence_call(qcx: &QueryContext<'_>, by_row: bool) {
-    let SequenceUse {
-        calls,
-        by_row: before,
-        once,
-    } = qcx.sequence_use.get();
+    let planned = qcx.sequence_use.get();
     qcx.sequence_use.set(SequenceUse {
-        calls: calls + 1,
-        by_row: before || by_row,
-        once,
+        calls: planned.calls + 1,
+        by_row: planned.by_row || by_row,
+        ..planned
+    });
+}
+
+pub(crate) fn count_routine_call(qcx: &QueryContext<'_>) {
+    let planned = qcx.sequence_use.get();
+    qcx.sequence_use.set(SequenceUse {
+        routines: planned.routines + 1,
+        by_row: true,
+        ..planned
     });
 }
 

@@ -164,7 +164,13 @@ const DEFINITIONS: &[Definition] = &[
             where c.oid = relation and r.rolname = current_user
             and c.relrowsecurity and not r.rolsuper and not r.rolbypassrls
             and (c.relforcerowsecurity or not pg_catalog.pg_has_role(c.relowner, 'usage')))", },
-// The session tells the microseconds since 2000.
+Definition {
+        name: "pg_trigger_depth",
+        args: &[],
+        returns: "int4",
+        body: "current_setting('pg_trigger_depth')::int4",
+    },
+    // The session tells the microseconds since 2000.
     Definition {
         name: "pg_postmaster_start_time",
         args: &[],

@@ -18,21 +18,17 @@ use std::sync::Arc;
 use syntax::ast::clauses::Clauses;
 use syntax::ast::sql::Query;
 use syntax::ast::{QueryStatement, Statement};
-use syntax::error::unsupported_feature;
-use syntax::parse::ddl::function::invalid;
 
 /// The query that a body is.
 pub(crate) fn parse(sql: &str) -> Result<(Box<Query>, Clauses), SqlError> {
     let statements = syntax::parse::parse(sql)?;
     match statements.first().map(|first| &*first.statement) {
-        None => Err(invalid("the body of the function is empty")),
         Some(Statement::Query(QueryStatement { query, as_of: None })) if statements.len() == 1 => {
             Ok((query.clone(), statements[0].clauses.clone()))
         }
-        Some(_) => Err(
-            unsupported_feature("a function that is not one query without writes")
-                .with_hint("Send the statements from the program, or as a DO block."),
-        ),
+        Some(_) | None => Err(SqlError::needs_upgrade(
+            "a function that is not one query without writes",
+        )),
     }
 }
 
@@ -52,6 +48,7 @@ pub(crate) fn validate(
         element,
         draws_before: 0,
         at: 0,
+        places: vec![],
     };
     qcx.inlining.mode = InlineMode::Validation;
     qcx.reader = None;
@@ -110,7 +107,7 @@ pub(crate) fn plan_default(
 }
 
 /// Runs `f` with a planner for a text of the function, and passes on what that has noted.
-fn inside<T>(
+pub(crate) fn inside<T>(
     qcx: &QueryContext<'_>,
     function: &UserFunction,
     is_canonical: bool,
@@ -218,7 +215,7 @@ fn rows(qcx: &mut QueryContext<'_>, call: &Call, in_order: bool) -> Result<BodyP
 }
 
 /// The expressions of a query that has no other clause.
-fn select_list(hir: &Hir) -> Option<Vec<HirScalar>> {
+pub(crate) fn select_list(hir: &Hir) -> Option<Vec<HirScalar>> {
     match hir {
         Hir::Map { input, scalars } if input.is_unit() => Some(scalars.clone()),
         Hir::Project { input, outputs } => {

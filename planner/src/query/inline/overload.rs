@@ -26,6 +26,8 @@ pub(super) struct Call {
     /// How many calls of `random()` were planned before the arguments.
     pub draws_before: u32,
     pub at: usize,
+    /// The parameter of each argument as it is written.
+    pub places: Vec<usize>,
 }
 
 /// How an argument finds its parameter.
@@ -123,6 +125,7 @@ pub(super) fn resolve(
         element: chosen.ret,
         draws_before,
         at,
+        places: found.places.clone(),
     }))
 }
 
@@ -205,7 +208,7 @@ fn overloads<'a>(
         )
     });
     for found in matches {
-        let inputs: Vec<&Parameter> = found.function.inputs().collect();
+        let inputs: Vec<&Parameter> = found.function.called_with().collect();
         let types = found.places.iter().map(|place| {
             let ty = current_type(qcx.session.catalog, &inputs[*place].ty).ty;
             if found.spreads && inputs[*place].mode == Mode::Variadic {
@@ -240,7 +243,7 @@ fn element_of(array: SqlType) -> SqlType {
 }
 
 fn matched<'a>(function: &'a Arc<UserFunction>, notations: &[Notation]) -> Option<Match<'a>> {
-    let inputs: Vec<&Parameter> = function.inputs().collect();
+    let inputs: Vec<&Parameter> = function.called_with().collect();
     let spreads = inputs
         .last()
         .is_some_and(|last| last.mode == Mode::Variadic)
@@ -273,12 +276,12 @@ fn bound_args(
     values: Vec<Typed>,
     element: &SqlType,
 ) -> Result<Vec<Typed>, SqlError> {
-    let mut given = vec![vec![]; found.function.inputs().count()];
+    let mut given = vec![vec![]; found.function.called_with().count()];
     for (place, value) in found.places.iter().zip(values) {
         given[*place].push(value);
     }
     let mut args = vec![];
-    for (parameter, mut given) in found.function.inputs().zip(given) {
+    for (parameter, mut given) in found.function.called_with().zip(given) {
         let to = result::concrete(qcx, &parameter.ty, element);
         let value = match &parameter.default {
             Some(sql) if given.is_empty() => body::default(qcx, found.function, sql, &to)?,
@@ -296,6 +299,7 @@ fn bound_args(
                     to.ty,
                 )
             }
+            _ if parameter.ty == TypeRef::Record => given.remove(0),
             _ => result::cast(qcx, given.remove(0), &to)?,
         };
         args.push(result::with_field_names(qcx, value, &parameter.ty));

@@ -103,11 +103,11 @@ pub(super) fn value(
     Ok(row)
 }
 
-pub(super) fn is_null(value: HirScalar) -> HirScalar {
+pub(crate) fn is_null(value: HirScalar) -> HirScalar {
     HirScalar::call("is_null", vec![value], SqlType::Bool)
 }
 
-pub(super) fn null_if(condition: HirScalar, value: HirScalar, ty: &SqlType) -> HirScalar {
+pub(crate) fn null_if(condition: HirScalar, value: HirScalar, ty: &SqlType) -> HirScalar {
     HirScalar::If {
         cond: Box::new(condition),
         then: Box::new(HirScalar::null(ty.clone())),
@@ -115,7 +115,7 @@ pub(super) fn null_if(condition: HirScalar, value: HirScalar, ty: &SqlType) -> H
     }
 }
 
-pub(super) fn fields(row: &Typed) -> Result<Vec<Typed>, SqlError> {
+pub(crate) fn fields(row: &Typed) -> Result<Vec<Typed>, SqlError> {
     (0..row.ty.fields().map_or(0, <[_]>::len))
         .map(|i| record::numbered(row, i))
         .collect()

@@ -195,19 +195,15 @@ fn granted_objects(session: &SessionView<'_>, on: &GrantedOn) -> Result<Vec<Subj
             .iter()
             .map(|name| Ok(Subject::Function(session.function(name)?.id)))
             .collect(),
-        GrantedOn::AllFunctionsIn(schemas) => {
+        GrantedOn::AllRoutinesIn(keyword, schemas) => {
             let mut found = vec![];
             for schema in schemas {
                 let schema = session.schema(&fold(schema))?.id;
-                let functions = catalog.functions.iter().filter(|f| f.schema == schema);
+                let functions = catalog.functions.iter();
+                let functions = functions.filter(|f| f.schema == schema && keyword.names(&f.kind));
                 found.extend(functions.map(|f| Subject::Function(f.id)));
             }
             Ok(found)
-        }
-        GrantedOn::AllProceduresIn(schemas) => {
-            let mut schemas = schemas.iter();
-            schemas.try_for_each(|schema| session.schema(&fold(schema)).map(drop))?;
-            Ok(vec![])
         }
         GrantedOn::Schemas(names) => {
             let schema = |name| comment::object(session, ObjectKind::Schema, &Name::new(name)?);

@@ -19,6 +19,7 @@ pub mod upstream;
 
 use self::names::with_new_texts;
 use super::policy::options::altered_security;
+use super::trigger::set_enabled;
 use super::ttl::{alter_ttl, check_column_stays, is_ttl_option};
 use crate::hir::HirScalar;
 use crate::names::Relation;
@@ -38,11 +39,13 @@ use crate::statement::{RowRules, StatementContext};
 use catalog::lock_mode::LockMode;
 use catalog::rules::{ForeignKey, Rule};
 use catalog::security::RelationSecurity;
+use catalog::triggers::{Enabled, Trigger};
 use catalog::{Catalog, Item, ItemKind, Table};
 use plan::ScalarExpr;
 use repr::{GlobalId, Notice, SqlError, SqlState};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use syntax::ast::NamedTriggers;
 use syntax::ast::sql::{Ident, TableConstraint};
 use syntax::ast::{Alter, AlterAction, Change, ConstraintNotes, ObjectKind, position};
 use syntax::error::unsupported_feature;
@@ -72,12 +75,13 @@ struct Draft {
     typed: BTreeSet<usize>,
     /// A column was dropped.
     has_other_columns: bool,
-    /// Views and policies that cannot exist without what was dropped, each with the reason.
+    /// Views, policies and triggers that cannot exist without what was dropped, each with the reason.
     broken: Vec<(GlobalId, String)>,
     sequences: SequenceChanges,
     notices: Vec<Notice>,
     locking: AlterLocking,
     security: Option<RelationSecurity>,
+    triggers: Vec<Arc<Trigger>>,
 }
 
 impl Draft {
@@ -281,6 +285,7 @@ fn draft(session: &SessionView<'_>, item: &Item, table: &Table) -> Draft {
         locking: AlterLocking::First(LockMode::AccessExclusive),
         broken: vec![],
         security: None,
+        triggers: session.catalog.triggers_of(item.id).to_vec(),
         sequences: SequenceChanges::default(),
         notices: vec![],
     }
@@ -338,8 +343,11 @@ fn alter_action(
             );
             change_parameters(&mut draft.rules, &others, *resets)
         }
-        AlterAction::Triggers { name, disables } => {
-            check_triggers(scx.session, draft, name.as_ref(), *disables)
+        AlterAction::Triggers { named, enabled } => {
+            if *named == NamedTriggers::All && *enabled != Enabled::OnOrigin {
+                check_has_no_foreign_keys(scx.session, draft)?;
+            }
+            set_enabled(&mut draft.triggers, &draft.item.name, named, *enabled)
         }
         AlterAction::AddColumn {
             column,
@@ -392,21 +400,8 @@ fn alter_action(
     }
 }
 
-/// The only triggers are those by which PostgreSQL checks foreign keys.
-fn check_triggers(
-    session: &SessionView<'_>,
-    draft: &Draft,
-    name: Option<&Ident>,
-    disables: bool,
-) -> Result<(), SqlError> {
-    let table = &draft.item.name;
-    if let Some(name) = name {
-        let message = format!(
-            "trigger \"{}\" for table \"{table}\" does not exist",
-            fold(name)
-        );
-        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(position(name.span)));
-    }
+/// PostgreSQL checks foreign keys by triggers, which ALL includes.
+fn check_has_no_foreign_keys(session: &SessionView<'_>, draft: &Draft) -> Result<(), SqlError> {
     let rules = &session.catalog.rules;
     let mut referrers = rules.references_to(draft.item.id);
     let is_linked = draft
@@ -414,10 +409,10 @@ fn check_triggers(
         .iter()
         .any(|rule| rule.as_foreign_key().is_some())
         || referrers.next().is_some();
-    if disables && is_linked {
+    if is_linked {
         Err(
             unsupported_feature("DISABLE TRIGGER ALL for a table with foreign keys")
-                .with_hint("Drop the foreign keys, and add them again when the data is there."),
+                .with_hint("Use DISABLE TRIGGER USER, or drop the foreign keys and add them again when the data is there."),
         )
     } else {
         Ok(())
@@ -470,12 +465,16 @@ fn finish_draft(
         mut notices,
         locking,
         mut security,
+        mut triggers,
     } = draft;
     let drop = drop_broken(session, item.id, broken, unlinked)?;
     if let Some(security) = &mut security
         && let Some(left) = drop.as_ref().and_then(|drop| drop.security.get(&item.id))
     {
         security.policies.clone_from(&left.policies);
+    }
+    if let Some(left) = drop.as_ref().and_then(|drop| drop.triggers.get(&item.id)) {
+        triggers.retain(|trigger| left.iter().any(|other| other.id == trigger.id));
     }
     notices.extend(drop.iter().flat_map(|drop| drop.notices.clone()));
     for id in drop.iter().flat_map(|drop| &drop.ids) {
@@ -523,6 +522,7 @@ fn finish_draft(
         notices,
         locking,
         security,
+        triggers: (triggers != before.triggers_of(item.id)).then_some(triggers),
         ..AlterPlan::of_items(kind, item.id, updates)
     })))
 }
@@ -543,6 +543,9 @@ fn drop_broken(
     let (policies, ids): (Vec<GlobalId>, Vec<GlobalId>) = ids
         .into_iter()
         .partition(|id| session.catalog.policy(*id).is_some());
+    let (triggers, ids): (Vec<GlobalId>, Vec<GlobalId>) = ids
+        .into_iter()
+        .partition(|id| session.catalog.trigger(*id).is_some());
     let items = ids.iter().filter_map(|id| session.catalog.item(*id));
     let items = items.filter(|item| !matches!(item.kind, ItemKind::Index(_)));
     let names = items.map(|item| format!("{} {}", item_kind(item).name(), item.name));
@@ -550,8 +553,18 @@ fn drop_broken(
     let of_policies = policies
         .iter()
         .map(|id| name_of(session.catalog, &catalog::Subject::Policy(*id)));
-    let names = names.chain(constraints).chain(of_policies).collect();
+    let of_triggers = triggers
+        .iter()
+        .map(|id| name_of(session.catalog, &catalog::Subject::Trigger(*id)));
+    let names = names
+        .chain(constraints)
+        .chain(of_policies)
+        .chain(of_triggers)
+        .collect();
     let mut plan = drop_cascade(session, &ids, names)?;
+    for trigger in triggers {
+        plan.drop_trigger(session.catalog, trigger);
+    }
     for policy in policies {
         plan.drop_policy(session.catalog, policy);
     }
@@ -637,6 +650,7 @@ impl AlterPlan {
             passes: RowRules::default(),
             references: vec![],
             drop: None,
+            triggers: None,
             security: None,
             sequences: SequenceChanges::default(),
             notices: vec![],

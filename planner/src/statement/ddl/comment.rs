@@ -31,6 +31,9 @@ pub(crate) fn comment(session: &SessionView<'_>, comment: &Comment) -> Result<Pl
         CommentOn::Policy { name, relation } => {
             Subject::Policy(super::policy::policy_named(session, name, relation)?.id)
         }
+        CommentOn::Trigger { name, relation } => {
+            Subject::Trigger(super::trigger::trigger_named(session, name, relation)?.id)
+        }
         CommentOn::Column(name) => column_named(session, name)?,
         CommentOn::Constraint { name, table } => constraint_of(session, name, table)?,
         CommentOn::Type(kind, name) => {

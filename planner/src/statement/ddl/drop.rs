@@ -4,6 +4,7 @@ use super::function::callers::object_name;
 use super::function::cascade::Cascade;
 use super::policy::dependencies::using_objects;
 use super::temporary::check_permanent;
+use super::trigger;
 use crate::names::{Relation, schema_in_other_database};
 use crate::plans::{DdlPlan, DropPlan, Plan};
 use crate::session::SessionView;
@@ -46,6 +47,7 @@ impl DropPlan {
             externals: vec![],
             roles: vec![],
             security: Default::default(),
+            triggers: Default::default(),
         }
     }
 }
@@ -532,7 +534,17 @@ fn close_under_dependents(
         .chain(&plan.types)
         .copied()
         .chain(callers.functions());
-    for (policy, used) in using_objects(session.catalog, &dropped.collect()) {
+    let dropped = dropped.collect();
+    for (trigger, used) in trigger::dependencies::using_objects(session.catalog, &dropped) {
+        let name = name_of(session.catalog, &Subject::Trigger(trigger));
+        blocked.push(format!(
+            "{name} depends on {}",
+            object_name(session.catalog, used)
+        ));
+        cascaded.push(name);
+        plan.drop_trigger(session.catalog, trigger);
+    }
+    for (policy, used) in using_objects(session.catalog, &dropped) {
         let name = name_of(session.catalog, &Subject::Policy(policy));
         blocked.push(format!(
             "{name} depends on {}",

@@ -17,14 +17,15 @@ use crate::session::SessionView;
 use crate::signature::{described, full_name};
 use crate::statement::StatementContext;
 use crate::statement::rights::check_superuser;
-use catalog::functions::UserFunction;
+use catalog::functions::{RoutineKind, UserFunction};
 use catalog::rules::Rule;
 use catalog::{Catalog, Item, Subject};
-use repr::{GlobalId, Notice, SqlError, SqlState};
+use repr::{Feature, GlobalId, Notice, SqlError, SqlState};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use syntax::ast::{
     Drop, FunctionChange, FunctionName, FunctionOption, FunctionStatement, ObjectKind,
+    RoutineKeyword, SettingSource,
 };
 use syntax::parse::fold;
 
@@ -52,19 +53,32 @@ pub(crate) fn function_statement(
     statement: &FunctionStatement,
 ) -> Result<Plan, SqlError> {
     let (tag, plan) = match statement {
-        FunctionStatement::Create(create) => ("CREATE FUNCTION", create::create(scx, create)?),
+        FunctionStatement::Create(create) => {
+            let tag = match create.kind {
+                RoutineKind::Function => "CREATE FUNCTION",
+                RoutineKind::Procedure => "CREATE PROCEDURE",
+            };
+            (tag, create::create(scx, create)?)
+        }
         FunctionStatement::Alter { function, change } => {
-            ("ALTER FUNCTION", alter(scx, function, change)?)
+            let tag = match function.keyword {
+                RoutineKeyword::Function => "ALTER FUNCTION",
+                RoutineKeyword::Procedure => "ALTER PROCEDURE",
+                RoutineKeyword::Routine => "ALTER ROUTINE",
+            };
+            (tag, alter(scx, function, change)?)
         }
         FunctionStatement::Drop {
             if_exists,
             functions,
             cascade,
         } => {
-            let (tag, drop) = (
-                "DROP FUNCTION",
-                plan_drop(scx.session, functions, *if_exists, *cascade)?,
-            );
+            let tag = match functions.first().map(|first| first.keyword) {
+                Some(RoutineKeyword::Procedure) => "DROP PROCEDURE",
+                Some(RoutineKeyword::Routine) => "DROP ROUTINE",
+                Some(RoutineKeyword::Function) | None => "DROP FUNCTION",
+            };
+            let drop = plan_drop(scx.session, functions, *if_exists, *cascade)?;
             if drop.functions.is_empty() {
                 return Ok(Plan::NoOp {
                     tag: tag.to_owned(),
@@ -173,14 +187,48 @@ fn set_options(
                 let message = "ROWS is not applicable when function does not return a set";
                 return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
             }
-            FunctionOption::SecurityInvoker => {}
+            FunctionOption::SecurityDefiner(is) => options.is_definer = *is,
+            FunctionOption::ResetAll => (options.search_path, options.settings) = (None, vec![]),
+            FunctionOption::Set(name, source) => {
+                options.settings.retain(|(other, _)| other != name);
+                let value = source
+                    .as_ref()
+                    .map(|source| setting_value(session, name, source));
+                options
+                    .settings
+                    .extend(value.transpose()?.map(|value| (name.clone(), value)));
+            }
             FunctionOption::SearchPath(path) => options.search_path.clone_from(path),
             FunctionOption::CurrentSearchPath => {
                 options.search_path = Some(session.search_path.to_vec())
             }
         }
     }
+    if !function.is_of_level_2() && !session.catalog.level.has(Feature::Routines) {
+        return Err(SqlError::needs_upgrade(
+            "a routine that is more than a query",
+        ));
+    }
     Ok(())
+}
+
+/// The value of a SET clause.
+fn setting_value(
+    session: &SessionView<'_>,
+    name: &str,
+    source: &SettingSource,
+) -> Result<String, SqlError> {
+    if ["role", "session_authorization"].contains(&name) || name.starts_with("transaction_") {
+        return Err(SqlError::unsupported(
+            &format!("a function that sets {name}"),
+            "Use SECURITY DEFINER for another role, and BEGIN for the modes of a transaction.",
+        ));
+    }
+    let value = match source {
+        SettingSource::Values(values) => values.join(", "),
+        SettingSource::Current => session.settings.get(name).unwrap_or_default(),
+    };
+    session.settings.check(name, &value).map(|()| value)
 }
 
 fn plan_drop(
@@ -205,7 +253,9 @@ fn plan_drop(
                 if if_exists
                     && !matches!(
                         error.sqlstate,
-                        SqlState::AMBIGUOUS_FUNCTION | SqlState::INSUFFICIENT_PRIVILEGE
+                        SqlState::AMBIGUOUS_FUNCTION
+                            | SqlState::INSUFFICIENT_PRIVILEGE
+                            | SqlState::WRONG_OBJECT_TYPE
                     ) =>
             {
                 plan.notices

@@ -477,6 +477,7 @@ pub(super) fn is_immutable(value: &ScalarExpr, types: &[ColumnType]) -> bool {
     value.visit(&mut |e| {
         changes |= match e {
             ScalarExpr::Unmaterializable(_) => true,
+            ScalarExpr::Call { func, .. } if func.settings().is_some() => false,
             ScalarExpr::Call { func, args, .. } if func.is(KnownFunc::CastToText) => {
                 !args.iter().all(|arg| has_one_text(&arg.typ(types).ty))
             }

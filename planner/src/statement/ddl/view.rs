@@ -279,7 +279,7 @@ pub(super) fn check_materializable(session: &SessionView<'_>, mir: &Mir) -> Resu
 /// Refuses values that change from statement to statement; `mz_now()` and `now()` may become a
 /// temporal filter: the optimizer decides.
 fn check_scalars(mir: &Mir, level: Level) -> Result<(), SqlError> {
-    let (mut found, mut labels) = (None, false);
+    let (mut found, mut labels, mut runs_statements) = (None, false, false);
     let (mut now_in_filter, mut now_elsewhere) = (false, false);
     mir.visit(&mut |node| {
         visit_scalars(node, &mut |scalar| {
@@ -297,7 +297,9 @@ fn check_scalars(mir: &Mir, level: Level) -> Result<(), SqlError> {
                 }
                 if let ScalarExpr::Call { func, ty, .. } = e {
                     labels |= lists_labels(func.name()) || reads_labels(func.name(), ty);
-                    if func.def().reads_catalog {
+                    if func.calls_routine() {
+                        runs_statements = true;
+                    } else if func.def().reads_catalog {
                         found = Some(func.name());
                     }
                 }
@@ -311,6 +313,13 @@ fn check_scalars(mir: &Mir, level: Level) -> Result<(), SqlError> {
             labels |= columns.iter().any(|column| column.ty.as_enum().is_some());
         }
     });
+    if runs_statements {
+        return Err(
+            unsupported_feature("maintaining a function that runs statements").with_hint(
+                "A maintained function may compute with its arguments, or be one query in SQL.",
+            ),
+        );
+    }
     if labels {
         // The dataflow would not know labels that are added later.
         let what =

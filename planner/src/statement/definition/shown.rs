@@ -7,7 +7,7 @@ use super::stored::stored_session;
 use crate::func;
 use crate::names::Relation;
 use crate::query::{self, QueryContext, desc_scope, relation_hir};
-use crate::scope::Scope;
+use crate::scope::{Scope, ScopeColumn};
 use crate::types::declared::type_sql;
 use catalog::Catalog;
 use plan::scalar::func::quote_literal;
@@ -42,6 +42,10 @@ pub fn shown_constant(catalog: &Catalog, sql: &str) -> Option<String> {
         }
         _ => None,
     }
+}
+
+pub(crate) fn shown_in(catalog: &Catalog, scope: &Scope, sql: &str) -> Option<String> {
+    shown(catalog, scope, sql, false)
 }
 
 fn shown(catalog: &Catalog, scope: &Scope, sql: &str, of_domain: bool) -> Option<String> {
@@ -165,7 +169,14 @@ impl DefinitionPrinter<'_> {
                 Part::new(text, self.type_of(expr)?)
             }
             Expr::CompoundIdentifier(names) => {
-                Part::new(quote(&fold(names.last()?)), self.type_of(expr)?)
+                // A column is qualified only where there are several rows, such as OLD and NEW.
+                let relation_of =
+                    |column: &ScopeColumn| column.relation.as_ref().map(|of| of.name.clone());
+                let first = self.scope.columns.first().map(relation_of);
+                let is_qualified = self.scope.columns.last().map(relation_of) != first;
+                let shown = &names[names.len().checked_sub(1 + usize::from(is_qualified))?..];
+                let shown = Vec::from_iter(shown.iter().map(|name| quote(&fold(name))));
+                Part::new(shown.join("."), self.type_of(expr)?)
             }
             Expr::Value(value) => self.constant(value, expr)?,
             Expr::UnaryOp { op, expr: inner } => self.unary(op, inner, expr)?,

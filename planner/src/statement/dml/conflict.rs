@@ -103,13 +103,17 @@ fn conflict_update(
     if let Some(predicate) = predicate {
         pairs = pairs.filter(predicate.into_conjuncts());
     }
-    let (new, _) = assigned_row(session, planner, target, &both, &update.assignments)?;
+    let (new, assigned) = assigned_row(session, planner, target, &both, &update.assignments)?;
     let new_columns = number + 1..number + 1 + arity;
     let rows = pairs
         .map(new)
         .project(new_columns.chain([number]).collect());
     let (rows, sequences) = lower_rows(planner, rows, arity + 1)?;
-    Ok(ConflictUpdate { rows, sequences })
+    Ok(ConflictUpdate {
+        rows,
+        sequences,
+        assigned,
+    })
 }
 
 /// The keys with these elements, in any order, whose WHERE clause follows from the given one.

@@ -159,21 +159,33 @@ fn merged_row(
     let plan = |kind| MergeClausePlan {
         kind,
         drawn: vec![],
+        assigned: vec![],
     };
     match &clause.action {
         MergeAction::DoNothing => Ok((plan(MergeKind::Nothing), None)),
         MergeAction::Delete => Ok((plan(MergeKind::Delete), None)),
         MergeAction::Update(assignments) => {
-            let (row, _) =
+            let (row, assigned) =
                 assigned_row(scx.session, planner, target, &scopes.matched, assignments)?;
-            Ok((plan(MergeKind::Update), Some(row)))
+            Ok((
+                MergeClausePlan {
+                    assigned,
+                    ..plan(MergeKind::Update)
+                },
+                Some(row),
+            ))
         }
         MergeAction::Insert { columns, values } => {
             let values = values.as_deref();
             let scope = &scopes.unmatched;
             let (row, drawn) = proposed_row(scx, planner, target, scope, columns, values)?;
-            let kind = MergeKind::Insert;
-            Ok((MergeClausePlan { kind, drawn }, Some(row)))
+            Ok((
+                MergeClausePlan {
+                    drawn,
+                    ..plan(MergeKind::Insert)
+                },
+                Some(row),
+            ))
         }
     }
 }

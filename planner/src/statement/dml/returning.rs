@@ -46,7 +46,9 @@ pub(super) fn returning(
         }
     };
     let types = scope.types();
-    if list.iter().any(|(_, typed)| typed.expr.has_subquery()) {
+    let mut runs_routine =
+        |e: &HirScalar| matches!(e, HirScalar::Call { func, .. } if func.calls_routine());
+    if (list.iter()).any(|(_, of)| of.expr.has_subquery() || of.expr.any(&mut runs_routine)) {
         let all = Returning {
             exprs: (0..types.len()).map(ScalarExpr::Column).collect(),
             desc: RelationDesc::from_columns(types.into_iter().map(|ty| ("", ty))),

@@ -20,11 +20,25 @@ pub const CHECKED_ROWS: GlobalId = GlobalId(WRITTEN_ROWS.0 - 1);
 /// Stands for the rows of the written table until the planner knows which policies apply.
 pub(super) const TARGET_ROWS: GlobalId = GlobalId(CHECKED_ROWS.0 - 1);
 
+/// The transition tables of a trigger.
+pub const OLD_ROWS: GlobalId = GlobalId(TARGET_ROWS.0 - 1);
+pub const NEW_ROWS: GlobalId = GlobalId(OLD_ROWS.0 - 1);
+
+const FIRST_STAGE: GlobalId = GlobalId(NEW_ROWS.0 - 128);
+
+/// The rows of a [stage](crate::statement::stages) of a query.
+pub(crate) fn of_stage(number: usize) -> Result<GlobalId, SqlError> {
+    let id = GlobalId(FIRST_STAGE.0 + number as u64);
+    (id < NEW_ROWS)
+        .then_some(id)
+        .ok_or_else(SqlError::too_complex)
+}
+
 /// The rows that a data-modifying WITH query returns. `number` counts such queries of the
 /// statement.
 pub(super) fn returned_by(number: usize) -> Result<GlobalId, SqlError> {
     let id = GlobalId(FIRST.0 + 1 + number as u64);
-    if id < TARGET_ROWS {
+    if id < FIRST_STAGE {
         Ok(id)
     } else {
         Err(SqlError::too_complex())

@@ -3,8 +3,8 @@
 use super::session_relations::{is_session_relation, returned_by};
 use crate::params::ParamTypes;
 use crate::plans::{Plan, QueryPlan, RecursionPlan, WithPlan, WritePlan, WrittenPlan};
-use crate::query::with::add_statement_cte;
 use crate::query::with::recursive::{mentions, terms as recursive_terms};
+use crate::query::with::{add_statement_cte, cte_calls_routines};
 use crate::query::{GivenRows, StatementCtes, check_names};
 use crate::statement::query::locking_select;
 use crate::statement::{self, StatementContext, dml};
@@ -71,6 +71,10 @@ pub(crate) fn plan_with(
         ..*scx
     };
     let mut written: Vec<WrittenPlan> = vec![];
+    // Each part of a statement evaluates the WITH queries that it reads, which would repeat their calls.
+    let may_repeat_calls = !scx.session.catalog.functions.is_empty()
+        && (with.clause.cte_tables.iter())
+            .any(|cte| changes_rows(&cte.query) || !cte.query.locks.is_empty());
     for (n, cte) in with.clause.cte_tables.iter().enumerate() {
         let returned = returned_by(written.len())?;
         if with.clause.recursive && scx.apart && mentions(&cte.query, &fold(&cte.alias.name)) {
@@ -85,6 +89,14 @@ pub(crate) fn plan_with(
             Err(error) if with.clause.recursive && is_later(&error) => {
                 let what = "a data-modifying WITH query that reads a later one";
                 Err(unsupported_feature(what).with_hint("Put the later query first."))
+            }
+            Ok(None)
+                if may_repeat_calls
+                    && !(with.clause.recursive && mentions(&cte.query, &fold(&cte.alias.name)))
+                    && planner
+                        .with_queries(params, |queries| cte_calls_routines(queries, cte))? =>
+            {
+                part(&planner, Query::clone(&cte.query), params).map(Some)
             }
             planned => planned,
         };
@@ -200,16 +212,20 @@ fn recursion(
     })
 }
 
+fn changes_rows(query: &Query) -> bool {
+    matches!(
+        *query.body,
+        SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_)
+    )
+}
+
 /// The plan of a WITH query that changes or locks rows; `None` if it only reads.
 fn data_modifying(
     scx: &StatementContext<'_>,
     query: &Query,
     params: &mut ParamTypes,
 ) -> Result<Option<Plan>, SqlError> {
-    let changes_rows = matches!(
-        *query.body,
-        SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_)
-    );
+    let changes_rows = changes_rows(query);
     if let Some(with) = query.with.as_ref().filter(|_| changes_rows) {
         let refused = unsupported_feature("WITH inside a data-modifying WITH query");
         return Err(refused.at(position(with.with_token.0.span)));

@@ -196,6 +196,9 @@ pub(super) fn shown_table<'a>(
     let name = Name::new(name)?;
     let below = session.for_stored_text().resolve(&name)?;
     let mut target = target_of(session, below, &name, verb)?;
+    if matches!(target.item.kind, catalog::ItemKind::View(_)) {
+        return Err(unsupported("over a view with an INSTEAD OF trigger"));
+    }
     let scope = target_scope(
         session,
         &target,

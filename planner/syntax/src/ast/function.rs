@@ -1,6 +1,6 @@
-//! CREATE, ALTER and DROP FUNCTION.
+//! CREATE, ALTER and DROP of functions and procedures.
 
-use catalog::functions::{Body, Mode, Parallel, Volatility};
+use catalog::functions::{Body, Language, Mode, Parallel, RoutineKind, Volatility};
 use sqlparser::ast::{DataType, Ident, ObjectName};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -20,6 +20,8 @@ pub enum FunctionStatement {
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateFunction {
     pub or_replace: bool,
+    pub kind: RoutineKind,
+    pub language: Language,
     pub name: ObjectName,
     /// With the columns of RETURNS TABLE.
     pub parameters: Vec<FunctionParameter>,
@@ -32,6 +34,7 @@ pub struct CreateFunction {
 /// A function that exists. Its parameters may be left out if no other one has its name.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FunctionName {
+    pub keyword: RoutineKeyword,
     pub name: ObjectName,
     pub parameters: Option<Vec<FunctionParameter>>,
 }
@@ -68,9 +71,46 @@ pub enum FunctionOption {
     Leakproof(bool),
     Cost(f32),
     Rows(f32),
-    SecurityInvoker,
+    SecurityDefiner(bool),
+    /// SET for another setting than `search_path`. `None`: RESET.
+    Set(String, Option<SettingSource>),
+    ResetAll,
     /// `None`: RESET.
     SearchPath(Option<Vec<String>>),
     /// `SET search_path FROM CURRENT`
     CurrentSearchPath,
+}
+
+/// The value in a SET clause.
+#[derive(Clone, Debug, PartialEq)]
+pub enum SettingSource {
+    Values(Vec<String>),
+    /// FROM CURRENT.
+    Current,
+}
+
+/// The word by which a statement names a routine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RoutineKeyword {
+    Function,
+    Procedure,
+    Routine,
+}
+
+impl RoutineKeyword {
+    pub fn name(self) -> &'static str {
+        match self {
+            RoutineKeyword::Function => "function",
+            RoutineKeyword::Procedure => "procedure",
+            RoutineKeyword::Routine => "routine",
+        }
+    }
+
+    pub fn names(self, kind: &RoutineKind) -> bool {
+        match self {
+            RoutineKeyword::Function => *kind != RoutineKind::Procedure,
+            RoutineKeyword::Procedure => *kind == RoutineKind::Procedure,
+            RoutineKeyword::Routine => true,
+        }
+    }
 }

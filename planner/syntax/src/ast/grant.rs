@@ -51,9 +51,7 @@ pub enum GrantedOn {
     AllRelationsIn(Vec<Ident>),
     AllSequencesIn(Vec<Ident>),
     Functions(Vec<FunctionName>),
-    AllFunctionsIn(Vec<Ident>),
-    /// There are none.
-    AllProceduresIn(Vec<Ident>),
+    AllRoutinesIn(super::RoutineKeyword, Vec<Ident>),
     Schemas(Vec<ObjectName>),
     Databases(Vec<Ident>),
     Clusters(Vec<Ident>),

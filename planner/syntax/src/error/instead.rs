@@ -7,25 +7,11 @@
 const INSTEAD: &[(&str, &str)] = &[
     // Statements.
     (
-        "CREATE TRIGGER",
-        "Foreign keys, CHECK constraints, generated columns and materialized views replace most triggers.",
-    ),
-    (
-        "CREATE CONSTRAINT",
-        "Foreign keys and CHECK constraints replace most constraint triggers.",
-    ),
-    (
         "CREATE EVENT",
         "No statement starts others. Run them from the program that changes the catalog.",
     ),
-    (
-        "CREATE FUNCTION",
-        "Write it in LANGUAGE sql if it is one query, or a DO block for statements.",
-    ),
-    (
-        "CREATE PROCEDURE",
-        "Send its statements from the program, or as a DO block.",
-    ),
+    ("CREATE FUNCTION", "Write it in LANGUAGE sql or plpgsql."),
+    ("CREATE PROCEDURE", "Write it in LANGUAGE sql or plpgsql."),
     ("CREATE AGGREGATE", "Combine the aggregates that there are."),
     (
         "CREATE OPERATOR",
@@ -110,11 +96,11 @@ const INSTEAD: &[(&str, &str)] = &[
     ("ALTER ROLE ALL", "Name the role."),
     (
         "ALTER TABLE ... ENABLE",
-        "Leave the action out: tables have neither triggers nor rules.",
+        "Leave the action out: tables have no rules.",
     ),
     (
         "ALTER TABLE ... DISABLE",
-        "Leave the action out: tables have neither triggers nor rules.",
+        "Leave the action out: tables have no rules.",
     ),
     ("ALTER TABLE ... OF", "Add and drop the columns one by one."),
     (
@@ -153,10 +139,6 @@ const INSTEAD: &[(&str, &str)] = &[
     (
         "CLUSTER",
         "Leave the statement out: ORDER BY uses an index on the columns.",
-    ),
-    (
-        "CALL",
-        "There are no procedures. Send the statements, or a DO block.",
     ),
     (
         "LOAD",

@@ -106,6 +106,7 @@ fn apply_rule(pass: &mut ClausePass<'_>) -> Parse<()> {
         (_, Some(K::DO)) => dml::end_conflict_target(pass)?,
         (_, Some(K::EXCLUDE)) => window::exclusion(pass),
         (_, Some(K::FETCH)) => select::begin_fetch(pass),
+        (_, Some(K::FOR | K::ROW | K::TABLE | K::ON)) if is_of_trigger(pass) => pass.copy(),
         (_, Some(K::FOR)) if is_command_of_policy(pass) => pass.copy(),
         (_, Some(K::FOR)) => locking::clause(pass)?,
         (_, Some(K::IGNORE | K::RESPECT)) => window::null_treatment(pass),
@@ -124,6 +125,24 @@ fn apply_rule(pass: &mut ClausePass<'_>) -> Parse<()> {
         _ => {}
     }
     Ok(())
+}
+
+/// The words of CREATE TRIGGER begin no clauses of a query.
+fn is_of_trigger(pass: &ClausePass<'_>) -> bool {
+    let is_prefix = |token: &&_| {
+        [Keyword::OR, Keyword::REPLACE, Keyword::CONSTRAINT]
+            .iter()
+            .any(|word| super::is_keyword(token, *word))
+    };
+    let [first, rest @ ..] = pass.output.since(0) else {
+        return false;
+    };
+    pass.outer_scopes.is_empty()
+        && super::is_keyword(first, Keyword::CREATE)
+        && rest
+            .iter()
+            .find(|token| !is_prefix(token))
+            .is_some_and(|kind| super::is_keyword(kind, Keyword::TRIGGER))
 }
 
 /// FOR UPDATE in CREATE POLICY is no locking clause.

@@ -10,4 +10,5 @@ mod like;
 pub(super) mod retain;
 pub mod sequence;
 pub(super) mod timestamp_interval;
+pub(super) mod trigger;
 pub(super) mod types;

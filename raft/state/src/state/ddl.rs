@@ -190,6 +190,16 @@ impl State {
             CatalogOp::SetSecurity { relation, security } => {
                 privileges::set_security(self.catalog_mut(), *relation, security, ids)?
             }
+            CatalogOp::SetTriggers { relation, triggers } => {
+                catalog_ops::triggers::set_triggers(self.catalog_mut(), *relation, triggers, ids)?;
+                // Writers that were planned with the old triggers must not commit.
+                let item = self
+                    .catalog
+                    .item(*relation)
+                    .cloned()
+                    .ok_or(Outcome::CatalogMoved)?;
+                self.update_item(&item, ts)?
+            }
             CatalogOp::Audit(events) => {
                 for event in events {
                     self.audit.add(ts, event.clone());

@@ -609,6 +609,7 @@ fn the_properties_of_an_item_keep_their_bytes_and_go_with_it() {
         ..RelationSecurity::default()
     };
     let properties = ItemProperties {
+        triggers: vec![],
         retention: Some(Retention { for_us: 7, from: 8 }),
         security: Some(Arc::new(security)),
         is_narrow: true,
@@ -1912,19 +1913,12 @@ fn functions_keep_their_bytes() {
             sql: "q".into(),
         },
         options: Options::default(),
+        kind: Default::default(),
+        language: Default::default(),
     };
-    let bytes = repr::codec::encode(
-        1,
-        &(
-            &function.parameters,
-            function.returns_set,
-            &function.body,
-            &function.options,
-        ),
-    );
-    assert!(
-        bytes.ends_with(b"\x01\x01x\x00\x03\x01\x011\x01\x02\x01q\x00\x00\x02\x02\x00\x00\x00")
-    );
+    let (parameters, result) = (b"\x01\x01x\x00\x03\x01\x011", b"\x02\xfb\x00\x40\x01");
+    let rest = b"\x02\x01q\x00\x00\x02\x02\x00\x00\x00";
+    assert!(repr::codec::encode(1, &function).ends_with(&[&parameters[..], result, rest].concat()));
     let mut change = txn(token(1, 2, 2));
     change.catalog_ops = vec![CatalogOp::PutFunction(Arc::new(function))];
     let outcomes = state.apply(3, &batch(3000, vec![change])).outcomes;
@@ -1934,4 +1928,73 @@ fn functions_keep_their_bytes() {
     let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
     assert_eq!(restored.catalog(), state.catalog());
     assert_eq!(restored.catalog().functions.named("f").count(), 1);
+}
+
+#[test]
+fn routines_and_triggers_keep_their_bytes() {
+    use catalog::functions::{Body, BodyForm, Language, Options, TypeRef, UserFunction};
+    use catalog::triggers::{Enabled, Event, Timing, Trigger};
+    let mut state = with_tables();
+    let table = state.catalog().item(GlobalId(16384)).unwrap().clone();
+    let function = UserFunction {
+        id: GlobalId(20_000),
+        schema: table.schema,
+        name: "f".into(),
+        owner: table.owner,
+        parameters: vec![],
+        returns: TypeRef::Trigger,
+        returns_set: false,
+        body: Body {
+            form: BodyForm::String,
+            sql: "q".into(),
+        },
+        options: Options {
+            is_definer: true,
+            settings: vec![("a.b".into(), "c".into())],
+            ..Options::default()
+        },
+        kind: Default::default(),
+        language: Language::Plpgsql,
+    };
+    let trigger = Trigger {
+        id: GlobalId(20_001),
+        name: "t".into(),
+        function: function.id,
+        arguments: vec!["x".into()],
+        timing: Timing::After,
+        is_for_rows: true,
+        events: vec![Event::Insert, Event::Update],
+        columns: vec![1],
+        condition: Some("w".into()),
+        old_table: None,
+        new_table: Some("n".into()),
+        deferral: Some(catalog::rules::Deferral::InitiallyDeferred),
+        enabled: Enabled::Always,
+    };
+    let mut change = txn(token(1, 2, 2));
+    change.catalog_ops = vec![
+        CatalogOp::PutFunction(Arc::new(function)),
+        CatalogOp::SetTriggers {
+            relation: table.id,
+            triggers: vec![Arc::new(trigger)],
+        },
+    ];
+    assert_eq!(
+        repr::codec::encode(1, &change.catalog_ops)
+            .escape_ascii()
+            .to_string(),
+        r"\x01\x020\xfb N\xfb\x98\x08\x01f\n\x00\x04\x00\x03\x00\x00\x01\x01\x01\x03a.b\x01c\x01q\x00\x00\x02\x02\x00\x00\x007\xfb\x00@\x01\xfb!N\x01t\xfb N\x01\x01x\x01\x01\x02\x00\x02\x01\x01\x01\x01w\x00\x01\x01n\x01\x02\x03"
+    );
+    let outcomes = state.apply(3, &batch(3000, vec![change])).outcomes;
+    assert_eq!(outcomes, [Outcome::Committed { ts: 3000 }]);
+    assert_eq!(
+        state.catalog().item(table.id).unwrap().version,
+        table.version + 1
+    );
+    state.raise_level(Level(4));
+    let mut bytes = vec![];
+    state.write_snapshot(&mut bytes).unwrap();
+    let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
+    assert_eq!(restored.catalog(), state.catalog());
+    assert_eq!(restored.catalog().triggers_of(table.id).len(), 1);
 }

@@ -86,15 +86,12 @@ pub(crate) async fn run_copy(
     let guard = limits::statement_limits(&session.attempt());
     let statement = async {
         // Retries are over when this returns.
-        let count = match run_with_retries(session, prepared, params).await? {
-            Output::CopyIn(copy) => load(session, *copy).await?,
-            Output::CopyOut(copy) => export(session.cancel(), *copy).await?,
-            _ => return Err(SqlError::internal("COPY has another result")),
-        };
+        let begun = run_with_retries(session, prepared, params).await?;
+        let output = transfer(&mut session.attempt(), begun).await?;
         if commits_last {
             finish_pipeline(session).await?;
         }
-        Ok(Output::Complete(format!("COPY {count}")))
+        Ok(output)
     };
     let done = guard.run(pin!(statement)).await;
     if commits_last && done.is_err() {
@@ -103,7 +100,20 @@ pub(crate) async fn run_copy(
     done
 }
 
-async fn load(session: &mut Session, mut copy: CopyIn) -> Result<u64> {
+/// Moves the data of a COPY that has begun.
+pub(crate) async fn transfer(attempt: &mut Attempt<'_>, begun: Output) -> Result<Output> {
+    let count = match begun {
+        Output::CopyIn(copy) => load(attempt, *copy).await?,
+        Output::CopyOut(copy) => {
+            attempt.calls_mut().note_lasting_effect();
+            export(attempt.cancel, *copy).await?
+        }
+        _ => return Err(SqlError::internal("COPY has another result")),
+    };
+    Ok(Output::Complete(format!("COPY {count}")))
+}
+
+async fn load(attempt: &mut Attempt<'_>, mut copy: CopyIn) -> Result<u64> {
     let remote = copy.remote.take().ok_or_else(no_place)?;
     let inputs = remote.store.select(&remote.place, &remote.options).await?;
     for input in &inputs {
@@ -113,10 +123,8 @@ async fn load(session: &mut Session, mut copy: CopyIn) -> Result<u64> {
         let bytes_before = copy.progress.bytes_processed.get();
         copy.decoder.begin_file(input.name());
         let loaded = match remote.parquet {
-            Some(parquet) => {
-                load_parquet(&mut session.attempt(), &mut copy, parquet, &*input).await
-            }
-            None => load_lines(&mut session.attempt(), &mut copy, &*input).await,
+            Some(parquet) => load_parquet(attempt, &mut copy, parquet, &*input).await,
+            None => load_lines(attempt, &mut copy, &*input).await,
         };
         loaded.map_err(|error| copy.decoder.locate_file(error))?;
         // Count the whole file, although for Parquet only the needed columns were read.
@@ -124,7 +132,7 @@ async fn load(session: &mut Session, mut copy: CopyIn) -> Result<u64> {
             .bytes_processed
             .set(bytes_before.saturating_add(input.size()));
     }
-    finish_copy(session, copy).await
+    finish_copy(attempt, copy).await
 }
 
 async fn load_lines(attempt: &mut Attempt<'_>, copy: &mut CopyIn, input: &dyn Input) -> Result<()> {

@@ -1,5 +1,6 @@
 //! Session settings that evaluation depends on.
 
+use crate::routine::answers::CallResults;
 use crate::scalar::catalog_fns::CatalogFns;
 use crate::scalar::sequence_calls::SequenceAnswers;
 use repr::format::{FormatCtx, write_text};
@@ -22,6 +23,8 @@ pub struct EvalCtx {
     /// The session's answers, for the functions of sequences; only where a statement calls them row
     /// by row.
     pub sequences: Option<Arc<SequenceAnswers>>,
+    /// The results of routines that only read, while a plan that calls them runs.
+    pub call_results: Option<Arc<CallResults>>,
 }
 
 impl EvalCtx {
@@ -30,6 +33,7 @@ impl EvalCtx {
             format,
             catalog: None,
             sequences: None,
+            call_results: None,
         }
     }
 

@@ -80,10 +80,7 @@ fn fold_node(e: &mut ScalarExpr, ctx: &EvalCtx, column_fails: &dyn Fn(usize) -> 
         ScalarExpr::Call { func, args, .. } => {
             if args.iter().all(ScalarExpr::is_constant) {
                 let def = func.def();
-                if def.reads_catalog && ctx.catalog.is_none()
-                    || def.asks_session
-                    || def.is_operand()
-                {
+                if def.reads_catalog && ctx.catalog.is_none() || !def.folds() {
                     return;
                 }
                 return evaluate(e, ctx);

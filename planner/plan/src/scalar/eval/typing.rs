@@ -40,7 +40,14 @@ impl ScalarExpr {
                 Kind::Lazy(LazyKind::And | LazyKind::Or) => args.iter().any(|a| a.nullable(input)),
                 Kind::Lazy(LazyKind::Coalesce) => args.iter().all(|a| a.nullable(input)),
                 Kind::Lazy(LazyKind::WithOperands) => args.last().is_none_or(|a| a.nullable(input)),
-                Kind::Lazy(LazyKind::Operand | LazyKind::OrNull | LazyKind::ErrorOf) => true,
+                Kind::Lazy(
+                    LazyKind::Operand
+                    | LazyKind::OrNull
+                    | LazyKind::ErrorOf
+                    | LazyKind::Routine
+                    | LazyKind::Recursion
+                    | LazyKind::Variable,
+                ) => true,
             },
             ScalarExpr::If { then, els, .. } => then.nullable(input) || els.nullable(input),
         }

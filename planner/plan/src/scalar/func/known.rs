@@ -46,6 +46,10 @@ known_funcs! {
     RandomOf = "random_of",
     Relabel = "relabel",
     TextToValue = "text_to_value",
+    CallRoutine = "call_routine",
+    ReadRoutine = "read_routine",
+    Routine = "routine",
+    Variable = "variable",
     WithOperands = "with_operands",
 }
 

@@ -54,5 +54,5 @@ fn set<'a>(ctx: &EvalCtx, a: &[Datum<'a>], is_called: bool) -> EvalResult<'a> {
 fn ask<'a>(ctx: &EvalCtx, function: &str, call: SequenceCall) -> EvalResult<'a> {
     let answers = ctx.sequences.as_deref();
     let answers = answers.ok_or_else(|| misplaced(function))?;
-    Ok(answers.ask(call)?.map_or(Datum::Null, Datum::Int64))
+    Ok(answers.ask_number(call)?.map_or(Datum::Null, Datum::Int64))
 }

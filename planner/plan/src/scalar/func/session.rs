@@ -1,10 +1,13 @@
-//! Functions of advisory locks, and `pg_notify`. Only a session can evaluate them: see
+//! Functions of advisory locks, `pg_notify` and the like. Only a session can evaluate them: see
 //! [`crate::scalar::sequence_calls`].
 
 use super::{EvalResult, FuncDef};
 use crate::scalar::eval::EvalCtx;
 use crate::scalar::sequence_calls::{LockCall, LockFunction, SequenceCall, misplaced};
 use repr::{Datum, Level, SqlError, SqlState, SqlType};
+
+/// As in pgcrypto.
+const RANDOM_BYTES_MAX: usize = 1024;
 
 pub(super) static TABLE: &[FuncDef] = &[
     // The first argument is the function's name.
@@ -56,6 +59,24 @@ pub(super) static TABLE: &[FuncDef] = &[
     })
     .asking_session()
     .since(Level(2)),
+    FuncDef::fallible("gen_random_bytes", |ctx, _, a, arena| {
+        let count = usize::try_from(a[0].unwrap_int32()).ok();
+        let count = count
+            .filter(|count| (1..=RANDOM_BYTES_MAX).contains(count))
+            .ok_or_else(|| {
+                SqlError::new(
+                    SqlState::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION,
+                    "Length not in range",
+                )
+            })?;
+        let answers = ctx
+            .sequences
+            .as_deref()
+            .ok_or_else(|| misplaced("gen_random_bytes"))?;
+        answers.ask(SequenceCall::RandomBytes(count), arena)
+    })
+    .asking_session()
+    .since(Level(4)),
     FuncDef::null_aware("pg_notify", |ctx, ty, a, _| {
         let text = |datum: Datum<'_>| match datum {
             Datum::Null => String::new(),
@@ -96,7 +117,7 @@ fn lock<'a>(
 fn ask<'a>(ctx: &EvalCtx, ty: &SqlType, function: &str, call: SequenceCall) -> EvalResult<'a> {
     let answers = ctx.sequences.as_deref();
     let answers = answers.ok_or_else(|| misplaced(function))?;
-    let answer = answers.ask(call)?;
+    let answer = answers.ask_number(call)?;
     Ok(match ty {
         SqlType::Bool => Datum::Bool(answer.is_some_and(|answer| answer != 0)),
         _ => Datum::String(""),

@@ -24,6 +24,7 @@ use crate::statement::ddl::rules::{RuleDrafts, generation_of};
 use crate::statement::ddl::sequence::column::{identity_option, serial_type};
 use crate::statement::ddl::table::without_duplicates;
 use crate::statement::ddl::table::{COLUMNS_MAX, column_collations, column_option};
+use crate::statement::ddl::trigger;
 use crate::statement::ddl::types::domain::inherited_default;
 use crate::statement::definition::stored::{mentions_of_expr, mentions_of_query, plan_default};
 use crate::statement::dml::random_defaults::over_row_number;
@@ -273,12 +274,12 @@ pub(super) fn drop_column_at(
             needed.push(reason);
         }
     }
-    for policy in using_column(before, draft.item.id, at) {
-        let reason = format!(
-            "{} depends on {on}",
-            name_of(before, &catalog::Subject::Policy(policy))
-        );
-        draft.broken.push((policy, reason.clone()));
+    let policies = using_column(before, draft.item.id, at).into_iter();
+    let triggers = trigger::dependencies::using_column(before, draft.item.id, at).into_iter();
+    let policies = policies.map(|id| (id, catalog::Subject::Policy(id)));
+    for (id, subject) in policies.chain(triggers.map(|id| (id, catalog::Subject::Trigger(id)))) {
+        let reason = format!("{} depends on {on}", name_of(before, &subject));
+        draft.broken.push((id, reason.clone()));
         needed.push(reason);
     }
     if cascade || needed.is_empty() {

@@ -19,6 +19,7 @@ use crate::statement::ddl::policy::dependencies::using_column;
 use crate::statement::ddl::rules::generation_of;
 use crate::statement::ddl::sequence::options::Options;
 use crate::statement::ddl::sequence::text::sequence_of;
+use crate::statement::ddl::trigger;
 use crate::statement::definition::declared::column_collation;
 use crate::statement::definition::stored::{independent_expr, plan_default};
 use crate::statement::query::item_kind;
@@ -123,6 +124,15 @@ fn check_type_is_free(
         let column = &draft.table.columns[column].name;
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
             .with_detail(format!("{policy} depends on column \"{column}\"")));
+    }
+    if let Some(trigger) =
+        trigger::dependencies::using_column(catalog, draft.item.id, column).first()
+    {
+        let message = "cannot alter type of a column used in a trigger definition";
+        let trigger = name_of(catalog, &catalog::Subject::Trigger(*trigger));
+        let column = &draft.table.columns[column].name;
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_detail(format!("{trigger} depends on column \"{column}\"")));
     }
     if let Some(function) = function_using_column(catalog, draft.item.id, column) {
         let message = "cannot alter type of a column used by a function or procedure";

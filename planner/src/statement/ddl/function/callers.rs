@@ -407,7 +407,7 @@ impl Caller {
 /// The name of a function, a type or an item in messages.
 pub(crate) fn object_name(catalog: &Catalog, id: GlobalId) -> String {
     match catalog.functions.get(id) {
-        Some(function) => format!("function {}", described(catalog, function)),
+        Some(function) => format!("{} {}", function.kind.name(), described(catalog, function)),
         None if catalog.types.get(id).is_some() => name_of(catalog, &Subject::Type(id)),
         None => name_of(catalog, &Subject::Item(id)),
     }

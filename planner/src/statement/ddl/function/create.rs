@@ -5,16 +5,19 @@ use crate::params::ParamTypes;
 use crate::query::QueryContext;
 use crate::query::function::sequence_fn::sequence_use;
 use crate::query::inline::{InlineMode, body};
+use crate::routine::{Operation, Signature, StatementSource, ValueType, compile};
 use crate::session::{NoSettings, SessionView};
 use crate::signature::current_type;
 use crate::statement::StatementContext;
 use crate::statement::ddl::temporary::are_temporary;
 use crate::statement::ddl::view::independent_text;
 use catalog::Subject;
-use catalog::functions::{BodyForm, Mode, Options, Parameter, TypeRef, UserFunction};
+use catalog::functions::{
+    BodyForm, Language, Mode, Options, Parameter, RoutineKind, TypeRef, UserFunction,
+};
 use repr::{Feature, GlobalId, SqlError, SqlState, SqlType};
 use std::sync::Arc;
-use syntax::ast::{CreateFunction, FunctionParameter};
+use syntax::ast::{CreateFunction, FunctionParameter, Statement};
 use syntax::error::unsupported_feature;
 use syntax::name::Name;
 use syntax::parse::ddl::function::invalid;
@@ -54,7 +57,10 @@ pub(super) fn create(
         returns_set: create.returns_set,
         body: create.body.clone(),
         options: Options::default(),
+        kind: create.kind.clone(),
+        language: create.language,
     };
+    check_pseudo_types(&function)?;
     set_options(session, &mut function, &create.options)?;
     if function.inputs().count() > INPUTS_MAX {
         let message = format!("functions cannot have more than {INPUTS_MAX} arguments");
@@ -101,8 +107,8 @@ fn parameter(
         SqlType::Array(_) | SqlType::AnyArray
     );
     let has_default = written.default.is_some();
-    let problem = if matches!(ty, TypeRef::Record | TypeRef::Builtin(SqlType::Void)) {
-        "SQL functions cannot have arguments of type record or void"
+    let problem = if matches!(ty, TypeRef::Trigger | TypeRef::Builtin(SqlType::Void)) {
+        "functions cannot have arguments of type trigger or void"
     } else if last.is_some_and(|last| last.mode == Mode::Variadic) {
         "VARIADIC parameter must be the last input parameter"
     } else if mode == Mode::Variadic && !is_array {
@@ -147,6 +153,9 @@ fn result_type(
 ) -> Result<TypeRef, SqlError> {
     let mut outputs = parameters.iter().filter(|p| p.mode.is_output());
     let first = outputs.next().map(|p| p.ty.clone());
+    if create.kind == RoutineKind::Procedure {
+        return Ok(first.map_or(TypeRef::Builtin(SqlType::Void), |_| TypeRef::Record));
+    }
     let implied = outputs.next().map(|_| TypeRef::Record).or(first);
     let declared = create
         .returns
@@ -159,6 +168,63 @@ fn result_type(
         )),
         (Some(ty), _) | (None, Some(ty)) => Ok(ty),
         (None, None) => Err(invalid("function result type must be specified")),
+    }
+}
+
+fn check_pseudo_types(function: &UserFunction) -> Result<(), SqlError> {
+    let is_trigger = function.returns == TypeRef::Trigger;
+    let takes_record = function.parameters.iter().any(|p| p.ty == TypeRef::Record);
+    Err(invalid(match function.language {
+        Language::Sql if is_trigger => "SQL functions cannot return type trigger",
+        Language::Sql if takes_record => "SQL functions cannot have arguments of type record",
+        Language::Plpgsql if is_trigger && !function.parameters.is_empty() => {
+            "trigger functions cannot have declared arguments"
+        }
+        Language::Plpgsql if is_trigger && function.returns_set => {
+            "trigger functions cannot return a set"
+        }
+        Language::Sql | Language::Plpgsql => return Ok(()),
+    }))
+}
+
+/// Checks the syntax of a body that is not inlined. Its statements are planned when they run.
+fn check_routine(session: &SessionView<'_>, function: &UserFunction) -> Result<(), SqlError> {
+    let (catalog, element) = (session.catalog, SqlType::Text);
+    let arguments = function.called_with();
+    let arguments = arguments
+        .map(|p| ValueType::of_signature(catalog, &p.ty, &element))
+        .collect();
+    let signature = Signature::new(catalog, function, arguments, element, None);
+    let routine = compile(catalog, function, &signature)?;
+    let gives_rows = |operation: &Operation| match operation {
+        Operation::Run {
+            source: StatementSource::Written(query),
+            ..
+        } => gives_rows(&query.parsed.statement),
+        _ => false,
+    };
+    let is_void = function.returns == TypeRef::Builtin(SqlType::Void);
+    if function.language == Language::Sql
+        && !is_void
+        && !routine.operations.last().is_some_and(gives_rows)
+    {
+        return Err(invalid("return type mismatch in function").with_detail(
+            "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.",
+        ));
+    }
+    Ok(())
+}
+
+fn gives_rows(statement: &Statement) -> bool {
+    match statement {
+        Statement::Query(_) => true,
+        Statement::Insert(insert) | Statement::InsertOverriding { insert, .. } => {
+            insert.returning.is_some()
+        }
+        Statement::Update(update) => update.returning.is_some(),
+        Statement::Delete(delete) => delete.returning.is_some(),
+        Statement::With(with) => gives_rows(&with.statement),
+        _ => false,
     }
 }
 
@@ -178,6 +244,19 @@ fn checked_body(session: &SessionView<'_>, function: &UserFunction) -> Result<St
         settings: &NoSettings,
         ..*session
     };
+    let is_query = function.language == Language::Sql && body::parse(sql).is_ok();
+    if session.catalog.level.has(Feature::Routines) && (!is_query || function.is_procedure()) {
+        if function.body.form != BodyForm::String {
+            return Err(unsupported_feature(
+                "BEGIN ATOMIC in a procedure, or with anything but one query",
+            )
+            .with_hint("Write the body as a string."));
+        }
+        if is_checked {
+            check_routine(&session, function)?;
+        }
+        return Ok(sql.clone());
+    }
     if function.body.form != BodyForm::String {
         if is_polymorphic {
             return Err(invalid(
@@ -204,10 +283,16 @@ fn checked_body(session: &SessionView<'_>, function: &UserFunction) -> Result<St
             search_path,
             ..session
         };
-        body::validate(
+        match body::validate(
             &mut QueryContext::new(&session, ParamTypes::forbidden()),
             &shared,
-        )?;
+        ) {
+            // Some of that is possible only in a statement of its own.
+            Err(error)
+                if error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED
+                    && catalog.level.has(Feature::Routines) => {}
+            checked => checked?,
+        }
     } else if let Err(error) = body::parse(sql)
         && (is_checked || error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED)
     {

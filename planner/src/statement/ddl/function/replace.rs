@@ -15,7 +15,7 @@ use crate::statement::ddl::temporary::are_temporary;
 use crate::statement::ddl::view::{check_materializable, maintained_readers, reaches};
 use crate::statement::definition::declared::index_form;
 use crate::statement::{StatementContext, plan_stored_expr, plan_stored_query};
-use catalog::functions::{TypeRef, UserFunction};
+use catalog::functions::{Language, TypeRef, UserFunction};
 use catalog::{Catalog, Item, ItemKind};
 use plan::ScalarExpr;
 use plan::scalar::Unmaterializable;
@@ -37,7 +37,11 @@ pub(super) fn check_signature(
         (f.returns.clone(), f.returns_set, fields)
     };
     let inputs = || old.inputs().zip(new.inputs());
-    let error = if result(old) != result(new) {
+    let error = if old.kind != new.kind {
+        let detail = format!("\"{}\" is a {}.", old.name, old.kind.name());
+        let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot change routine kind");
+        return Err(error.with_detail(detail));
+    } else if result(old) != result(new) {
         invalid("cannot change return type of existing function")
     } else if let Some((old, _)) =
         inputs().find(|(old, new)| !old.name.is_empty() && old.name != new.name)
@@ -62,6 +66,10 @@ pub(super) fn means_the_same(old: &UserFunction, new: &UserFunction) -> bool {
         && old.parameters == new.parameters
         && old.options.is_strict == new.options.is_strict
         && old.options.search_path == new.options.search_path
+        && old.language == new.language
+        && old.options.is_definer == new.options.is_definer
+        && old.options.settings == new.options.settings
+        && (old.options.volatility == new.options.volatility || new.language == Language::Sql)
 }
 
 pub(super) fn replace(

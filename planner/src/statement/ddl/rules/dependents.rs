@@ -201,6 +201,13 @@ pub(crate) fn deferrable_keys(
                 let mut others = super::constraint::constraint_names(catalog, item);
                 is_constraint |= others.any(|other| other == name.name);
             }
+            let triggers = catalog.triggers().filter(|(table, trigger)| {
+                trigger.name == name.name
+                    && catalog
+                        .item(*table)
+                        .is_some_and(|item| item.schema == schema.id)
+            });
+            found.extend(triggers.filter_map(|(_, trigger)| Some((trigger.id, trigger.deferral?))));
             (!found.is_empty()).then_some(found)
         });
         let message = match &found {

@@ -13,6 +13,7 @@ use crate::statement::ddl::table::COLUMNS_MAX;
 use crate::statement::ddl::types::{new_type, with_texts};
 use crate::statement::query::item_kind;
 use crate::types::DeclaredType;
+use catalog::functions::BodyForm;
 use catalog::types::{TypeKind, UserType};
 use plan::scalar::catalog_fns::has_names;
 use repr::{CompositeType, GlobalId, Notice, SqlError, SqlState, SqlType};
@@ -243,7 +244,17 @@ fn change_attribute(
 /// Refuses to change what values consist of while something may contain some.
 fn check_unstored(session: &SessionView<'_>, ty: &UserType) -> Result<(), SqlError> {
     let catalog = session.catalog;
-    let Some((user, _)) = users(catalog, ty).into_iter().next() else {
+    // A body that is a string is planned for each call.
+    let is_planned_anew = |id| {
+        catalog
+            .functions
+            .get(id)
+            .is_some_and(|of| of.body.form == BodyForm::String)
+    };
+    let Some((user, _)) = users(catalog, ty)
+        .into_iter()
+        .find(|(user, _)| !is_planned_anew(*user))
+    else {
         return Ok(());
     };
     let name = quote(&ty.name);

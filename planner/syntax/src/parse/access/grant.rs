@@ -1,5 +1,6 @@
 //! GRANT and REVOKE, ALTER DEFAULT PRIVILEGES, REASSIGN OWNED and DROP OWNED.
 
+use crate::ast::RoutineKeyword;
 use crate::ast::{GrantStatement, GrantTerms, GrantedOn, RoleStatement, Statement};
 use crate::parse;
 use crate::parse::access::role::role_names;
@@ -127,14 +128,16 @@ fn granted_on(parser: &mut StatementParser<'_>) -> Parse<Option<GrantedOn>> {
         GrantedOn::AllRelationsIn(role_names(parser)?)
     } else if parser.accept(&["ALL", "SEQUENCES", "IN", "SCHEMA"]) {
         GrantedOn::AllSequencesIn(role_names(parser)?)
-    } else if parser.accept(&["ALL", "FUNCTIONS", "IN", "SCHEMA"])
-        || parser.accept(&["ALL", "ROUTINES", "IN", "SCHEMA"])
-    {
-        GrantedOn::AllFunctionsIn(role_names(parser)?)
+    } else if parser.accept(&["ALL", "FUNCTIONS", "IN", "SCHEMA"]) {
+        GrantedOn::AllRoutinesIn(RoutineKeyword::Function, role_names(parser)?)
+    } else if parser.accept(&["ALL", "ROUTINES", "IN", "SCHEMA"]) {
+        GrantedOn::AllRoutinesIn(RoutineKeyword::Routine, role_names(parser)?)
     } else if parser.accept(&["ALL", "PROCEDURES", "IN", "SCHEMA"]) {
-        GrantedOn::AllProceduresIn(role_names(parser)?)
-    } else if !is_name_alone(parser) && function_keyword(parser) {
-        GrantedOn::Functions(function_names(parser)?)
+        GrantedOn::AllRoutinesIn(RoutineKeyword::Procedure, role_names(parser)?)
+    } else if !is_name_alone(parser)
+        && let Some(keyword) = function_keyword(parser)
+    {
+        GrantedOn::Functions(function_names(parser, keyword)?)
     } else if parser.accept(&["SCHEMA"]) {
         GrantedOn::Schemas(parser.object_names()?)
     } else if parser.accept(&["DATABASE"]) {

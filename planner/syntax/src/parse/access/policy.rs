@@ -110,7 +110,10 @@ fn clauses(parser: &mut StatementParser<'_>) -> Parse<PolicyClauses> {
     })
 }
 
-fn condition(parser: &mut StatementParser<'_>, keywords: &[&str]) -> Parse<Option<String>> {
+pub(crate) fn condition(
+    parser: &mut StatementParser<'_>,
+    keywords: &[&str],
+) -> Parse<Option<String>> {
     if !parser.accept(keywords) {
         return Ok(None);
     }

@@ -19,6 +19,7 @@ use crate::parse::ddl::function::{alter_function, function_keyword};
 use crate::parse::ddl::retain::{alter_retain, peek_retain};
 use crate::parse::ddl::sequence::alter_sequence;
 use crate::parse::ddl::timestamp_interval::{alter_timestamp_interval, peek_timestamp_interval};
+use crate::parse::ddl::trigger::{alter_trigger, trigger_action};
 use crate::parse::ddl::types::{alter_type, type_keyword};
 use crate::parse::option::parenthesized_options;
 use crate::parse::{Parse, StatementParser, admin, object_kind, unsupported_kind};
@@ -35,8 +36,11 @@ const HINT: &str = "It can be renamed, moved to another schema and given to anot
 
 pub(crate) fn alter(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     parser.expect("ALTER")?;
-    if function_keyword(parser) {
-        return alter_function(parser);
+    if let Some(keyword) = function_keyword(parser) {
+        return alter_function(parser, keyword);
+    }
+    if parser.accept(&["TRIGGER"]) {
+        return alter_trigger(parser);
     }
     if parser.accept(&["POLICY"]) {
         return alter_policy(parser);
@@ -285,20 +289,8 @@ fn alter_action(parser: &mut StatementParser<'_>) -> Parse<AlterAction> {
         let options = parenthesized_options(parser)?;
         return Ok(AlterAction::Parameters { options, resets });
     }
-    let disables = parser.peek_words(&["DISABLE", "TRIGGER"]);
-    if disables || parser.peek_words(&["ENABLE", "TRIGGER"]) {
-        parser.sqlparser.advance_token();
-        parser.sqlparser.advance_token();
-        // Users have no triggers.
-        if parser.accept(&["USER"]) {
-            return Ok(AlterAction::Storage);
-        }
-        let name = if parser.accept(&["ALL"]) {
-            None
-        } else {
-            Some(parser.ident()?)
-        };
-        return Ok(AlterAction::Triggers { name, disables });
+    if let Some(action) = trigger_action(parser)? {
+        return Ok(action);
     }
     if STORAGE.iter().any(|words| parser.peek_words(words)) {
         skip_action(parser);

@@ -32,8 +32,15 @@ pub(crate) fn comment(parser: &mut StatementParser<'_>) -> Parse<Statement> {
             name,
             relation: parser.object_name()?,
         }
-    } else if function_keyword(parser) {
-        CommentOn::Function(function_name(parser)?)
+    } else if parser.accept(&["TRIGGER"]) {
+        let name = parser.ident()?;
+        parser.expect("ON")?;
+        CommentOn::Trigger {
+            name,
+            relation: parser.object_name()?,
+        }
+    } else if let Some(keyword) = function_keyword(parser) {
+        CommentOn::Function(function_name(parser, keyword)?)
     } else if parser.accept(&["TYPE"]) {
         CommentOn::Type(TypeKeyword::Type, parser.object_name()?)
     } else if parser.accept(&["DOMAIN"]) {

@@ -19,6 +19,7 @@ use crate::parse::ddl::create_as::{create_table_as, peek_create_table_as};
 use crate::parse::ddl::function::create_function;
 use crate::parse::ddl::like::create_table_like;
 use crate::parse::ddl::sequence::create_sequence;
+use crate::parse::ddl::trigger::create_trigger;
 use crate::parse::ddl::types::{create_domain, create_type};
 use crate::parse::option::{self, parenthesized_options};
 use crate::parse::{Parse, StatementParser, query, unsupported_after};
@@ -93,11 +94,12 @@ pub(super) fn create(parser: &mut StatementParser<'_>) -> Parse<Statement> {
             Err(parser.unexpected())
         }
         "EXTENSION" => create_extension(parser),
-        "FUNCTION" => create_function(parser),
+        "FUNCTION" | "PROCEDURE" => create_function(parser),
         "POLICY" => create_policy(parser),
-        "PROCEDURE" | "TRIGGER" | "AGGREGATE" | "OPERATOR" | "RULE" | "PUBLICATION"
-        | "SUBSCRIPTION" | "STATISTICS" | "COLLATION" | "CAST" | "CONVERSION" | "LANGUAGE"
-        | "TABLESPACE" | "SERVER" | "FOREIGN" | "EVENT" | "TEXT" | "ACCESS" => {
+        "TRIGGER" | "CONSTRAINT" => create_trigger(parser),
+        "AGGREGATE" | "OPERATOR" | "RULE" | "PUBLICATION" | "SUBSCRIPTION" | "STATISTICS"
+        | "COLLATION" | "CAST" | "CONVERSION" | "LANGUAGE" | "TABLESPACE" | "SERVER"
+        | "FOREIGN" | "EVENT" | "TEXT" | "ACCESS" => {
             Ok(parse::unsupported(parser, &format!("CREATE {kind}")))
         }
         _ => {

@@ -1,15 +1,17 @@
-//! CREATE, ALTER and DROP FUNCTION.
+//! CREATE, ALTER and DROP of functions and procedures, and CALL.
 
 use crate::ast::{
     CreateFunction, FunctionChange, FunctionName, FunctionOption, FunctionParameter,
-    FunctionStatement, FunctionType, SetValue, Statement,
+    FunctionStatement, FunctionType, RoutineKeyword, SetValue, SettingSource, Statement,
 };
 use crate::error::unsupported_feature;
-use crate::parse::control::set::{set_assignment, setting_value};
+use crate::parse::control::set::{set_assignment, setting_value, variable_name};
 use crate::parse::{self, Parse, StatementParser, is_word, lex, unsupported};
-use catalog::functions::{Body, BodyForm, Mode, Parallel, RETURN_PREFIX, Volatility};
+use catalog::functions::{
+    Body, BodyForm, Language, Mode, Parallel, RETURN_PREFIX, RoutineKind, Volatility,
+};
 use repr::{SqlError, SqlState};
-use sqlparser::ast::{DataType, ObjectNamePart};
+use sqlparser::ast::{DataType, Expr, ObjectNamePart};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 use std::mem::discriminant;
 
@@ -17,16 +19,32 @@ fn statement(statement: FunctionStatement) -> Statement {
     Statement::Function(Box::new(statement))
 }
 
-/// Consumes FUNCTION or ROUTINE, if it comes next.
-pub(crate) fn function_keyword(parser: &mut StatementParser<'_>) -> bool {
-    parser.accept(&["FUNCTION"]) || parser.accept(&["ROUTINE"])
+/// Consumes FUNCTION, PROCEDURE or ROUTINE, if it comes next.
+pub(crate) fn function_keyword(parser: &mut StatementParser<'_>) -> Option<RoutineKeyword> {
+    let keywords = [
+        ("FUNCTION", RoutineKeyword::Function),
+        ("PROCEDURE", RoutineKeyword::Procedure),
+        ("ROUTINE", RoutineKeyword::Routine),
+    ];
+    let found = keywords
+        .into_iter()
+        .find(|(word, _)| parser.accept(&[word]));
+    found.map(|(_, keyword)| keyword)
+}
+
+pub(crate) fn call(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("CALL")?;
+    match parser.expr()? {
+        Expr::Function(call) => Ok(Statement::Call(Box::new(call))),
+        _ => Err(parser.unexpected()),
+    }
 }
 
 /// The number of tokens of the first statement. Semicolons in BEGIN ATOMIC do not end it.
 pub(crate) fn statement_length(tokens: &[TokenWithSpan]) -> usize {
     let mut words = tokens.iter().take(4);
-    let is_function =
-        words.next().is_some_and(|t| is_word(t, "create")) && words.any(|t| is_word(t, "function"));
+    let is_function = words.next().is_some_and(|t| is_word(t, "create"))
+        && words.any(|t| is_word(t, "function") || is_word(t, "procedure"));
     let (mut last, mut in_body, mut begins) = (None, false, false);
     for (at, token) in tokens.iter().enumerate() {
         let is_semicolon = token.token == Token::SemiColon;
@@ -47,11 +65,16 @@ pub(crate) fn statement_length(tokens: &[TokenWithSpan]) -> usize {
 pub(super) fn create_function(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     parser.expect("CREATE")?;
     let or_replace = parser.accept(&["OR", "REPLACE"]);
-    parser.expect("FUNCTION")?;
+    let kind = match function_keyword(parser) {
+        Some(RoutineKeyword::Procedure) => RoutineKind::Procedure,
+        _ => RoutineKind::Function,
+    };
     let name = parser.object_name()?;
     let mut parameters = parameter_list(parser)?;
     let (mut returns, mut returns_set) = (None, false);
-    if parser.accept(&["RETURNS", "TABLE"]) {
+    if kind == RoutineKind::Procedure {
+        // Its results are its output parameters.
+    } else if parser.accept(&["RETURNS", "TABLE"]) {
         if parameters.iter().any(|p| p.mode.is_output()) {
             let message = "OUT and INOUT arguments aren't allowed in TABLE functions";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
@@ -64,19 +87,18 @@ pub(super) fn create_function(parser: &mut StatementParser<'_>) -> Parse<Stateme
         returns_set = parser.accept(&["SETOF"]);
         returns = Some(function_type(parser)?);
     }
-    let (mut options, mut is_sql, mut body) = (vec![], false, None);
+    let (mut options, mut language, mut body) = (vec![], None, None);
     while !parser.at_end() {
         if parser.accept(&["LANGUAGE"]) {
-            let language = setting_value(parser)?.to_lowercase();
-            if language != "sql" {
-                return Ok(unsupported(
-                    parser,
-                    &format!("CREATE FUNCTION in language {language}"),
-                ));
-            }
-            is_sql = true;
+            language = match setting_value(parser)?.to_lowercase().as_str() {
+                "sql" => Some(Language::Sql),
+                "plpgsql" => Some(Language::Plpgsql),
+                other => {
+                    let what = format!("CREATE {} in language {other}", kind.name().to_uppercase());
+                    return Ok(unsupported(parser, &what));
+                }
+            };
         } else if let Some(found) = function_body(parser)? {
-            is_sql |= found.form != BodyForm::String;
             if body.replace(found).is_some() {
                 return Err(invalid("duplicate function body specified"));
             }
@@ -84,12 +106,19 @@ pub(super) fn create_function(parser: &mut StatementParser<'_>) -> Parse<Stateme
             add_option(parser, &mut options)?;
         }
     }
-    if !is_sql {
-        return Err(invalid("no language specified"));
+    let is_unquoted = (body.as_ref()).is_some_and(|body| body.form != BodyForm::String);
+    let language = language.or(is_unquoted.then_some(Language::Sql));
+    let language = language.ok_or_else(|| invalid("no language specified"))?;
+    if is_unquoted && language != Language::Sql {
+        return Err(invalid(
+            "inline SQL function body only valid for language SQL",
+        ));
     }
     let body = body.ok_or_else(|| invalid("no function body specified"))?;
     let create = CreateFunction {
         or_replace,
+        kind,
+        language,
         name,
         parameters,
         returns,
@@ -208,7 +237,7 @@ fn parameter_mode(parser: &mut StatementParser<'_>) -> Option<Mode> {
         .find_map(|(words, mode)| parser.accept(words).then_some(mode))
 }
 
-fn function_type(parser: &mut StatementParser<'_>) -> Parse<FunctionType> {
+pub(crate) fn function_type(parser: &mut StatementParser<'_>) -> Parse<FunctionType> {
     match parser.sql(|p| p.parse_data_type())? {
         DataType::Custom(mut name, _) if parser.accept_token(&Token::Mod) => {
             parser.expect("TYPE")?;
@@ -225,10 +254,8 @@ fn function_type(parser: &mut StatementParser<'_>) -> Parse<FunctionType> {
 
 fn add_option(parser: &mut StatementParser<'_>, options: &mut Vec<FunctionOption>) -> Parse<()> {
     let new = option(parser)?;
-    if options
-        .iter()
-        .any(|old| discriminant(old) == discriminant(&new))
-    {
+    let is_repeated = |old: &FunctionOption| discriminant(old) == discriminant(&new);
+    if !matches!(new, FunctionOption::Set(..)) && options.iter().any(is_repeated) {
         return Err(SqlError::new(
             SqlState::SYNTAX_ERROR,
             "conflicting or redundant options",
@@ -261,8 +288,9 @@ fn option(parser: &mut StatementParser<'_>) -> Parse<FunctionOption> {
         ),
         ("LEAKPROOF", FunctionOption::Leakproof(true)),
         ("NOT LEAKPROOF", FunctionOption::Leakproof(false)),
-        ("SECURITY INVOKER", FunctionOption::SecurityInvoker),
-        ("RESET ALL", FunctionOption::SearchPath(None)),
+        ("SECURITY INVOKER", FunctionOption::SecurityDefiner(false)),
+        ("SECURITY DEFINER", FunctionOption::SecurityDefiner(true)),
+        ("RESET ALL", FunctionOption::ResetAll),
         ("RESET SEARCH_PATH", FunctionOption::SearchPath(None)),
         (
             "SET SEARCH_PATH FROM CURRENT",
@@ -276,24 +304,35 @@ fn option(parser: &mut StatementParser<'_>) -> Parse<FunctionOption> {
     match parser.word(0).as_deref() {
         Some("COST") => estimate(parser, "COST").map(FunctionOption::Cost),
         Some("ROWS") => estimate(parser, "ROWS").map(FunctionOption::Rows),
-        Some("SET") => {
-            parser.expect("SET")?;
-            match set_assignment(parser)? {
-                (name, _) if name != "search_path" => Err(unsupported_feature(format!(
-                    "a function that sets {name}"
-                ))
-                .with_hint("A function can set only search_path. Set others in the session.")),
-                (_, SetValue::Default) => Ok(FunctionOption::SearchPath(None)),
-                (_, SetValue::Values(path)) => Ok(FunctionOption::SearchPath(Some(path))),
-            }
+        Some("SET") => set_clause(parser),
+        Some("RESET") => {
+            parser.expect("RESET")?;
+            Ok(FunctionOption::Set(variable_name(parser)?, None))
         }
-        Some("SECURITY") => Err(unsupported_feature("SECURITY DEFINER")
-            .with_hint("Let the function read a view: that has the privileges of its owner.")),
-        Some(word @ ("WINDOW" | "SUPPORT" | "TRANSFORM" | "DEPENDS" | "RESET")) => {
+        Some(word @ ("WINDOW" | "SUPPORT" | "TRANSFORM" | "DEPENDS")) => {
             Err(unsupported_feature(format!("{word} of a function")).with_hint("Leave it out."))
         }
         _ => Err(parser.unexpected()),
     }
+}
+
+fn set_clause(parser: &mut StatementParser<'_>) -> Parse<FunctionOption> {
+    parser.expect("SET")?;
+    let start = parser.sqlparser.index();
+    if let Ok(name) = variable_name(parser)
+        && parser.accept(&["FROM", "CURRENT"])
+    {
+        return Ok(FunctionOption::Set(name, Some(SettingSource::Current)));
+    }
+    parser.restart_at(start);
+    let (name, values) = match set_assignment(parser)? {
+        (name, SetValue::Default) => (name, None),
+        (name, SetValue::Values(values)) => (name, Some(values)),
+    };
+    Ok(match name.as_str() {
+        "search_path" => FunctionOption::SearchPath(values),
+        _ => FunctionOption::Set(name, values.map(SettingSource::Values)),
+    })
 }
 
 fn estimate(parser: &mut StatementParser<'_>, word: &str) -> Parse<f32> {
@@ -311,30 +350,43 @@ fn estimate(parser: &mut StatementParser<'_>, word: &str) -> Parse<f32> {
 pub fn parse_function_name(text: &str) -> Result<FunctionName, SqlError> {
     let (source, tokens) = lex::tokenize(text)?;
     let mut parser = StatementParser::of_written(&source, &tokens)?;
-    let name = function_name(&mut parser)?;
+    let name = function_name(&mut parser, RoutineKeyword::Routine)?;
     parser.expect_end()?;
     Ok(name)
 }
 
-pub(crate) fn function_name(parser: &mut StatementParser<'_>) -> Parse<FunctionName> {
+pub(crate) fn function_name(
+    parser: &mut StatementParser<'_>,
+    keyword: RoutineKeyword,
+) -> Parse<FunctionName> {
     let name = parser.object_name()?;
     let parameters = parser
         .peek_is(&Token::LParen)
         .then(|| parameter_list(parser))
         .transpose()?;
-    Ok(FunctionName { name, parameters })
+    Ok(FunctionName {
+        keyword,
+        name,
+        parameters,
+    })
 }
 
-pub(crate) fn function_names(parser: &mut StatementParser<'_>) -> Parse<Vec<FunctionName>> {
-    let mut names = vec![function_name(parser)?];
+pub(crate) fn function_names(
+    parser: &mut StatementParser<'_>,
+    keyword: RoutineKeyword,
+) -> Parse<Vec<FunctionName>> {
+    let mut names = vec![function_name(parser, keyword)?];
     while parser.accept_token(&Token::Comma) {
-        names.push(function_name(parser)?);
+        names.push(function_name(parser, keyword)?);
     }
     Ok(names)
 }
 
-pub(super) fn alter_function(parser: &mut StatementParser<'_>) -> Parse<Statement> {
-    let function = function_name(parser)?;
+pub(super) fn alter_function(
+    parser: &mut StatementParser<'_>,
+    keyword: RoutineKeyword,
+) -> Parse<Statement> {
+    let function = function_name(parser, keyword)?;
     let change = if parser.accept(&["RENAME", "TO"]) {
         FunctionChange::Rename(parser.ident()?)
     } else if parser.accept(&["OWNER", "TO"]) {
@@ -351,10 +403,13 @@ pub(super) fn alter_function(parser: &mut StatementParser<'_>) -> Parse<Statemen
     Ok(statement(FunctionStatement::Alter { function, change }))
 }
 
-pub(crate) fn drop_function(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+pub(crate) fn drop_function(
+    parser: &mut StatementParser<'_>,
+    keyword: RoutineKeyword,
+) -> Parse<Statement> {
     Ok(statement(FunctionStatement::Drop {
         if_exists: parser.accept(&["IF", "EXISTS"]),
-        functions: function_names(parser)?,
+        functions: function_names(parser, keyword)?,
         cascade: parse::cascade(parser),
     }))
 }
