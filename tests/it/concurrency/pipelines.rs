@@ -237,7 +237,8 @@ fn a_lagging_follower_answers_random_requests_like_a_lone_node() {
         (mesh.order(follower, "set lane=raft direction=in delay_ms=15..15")).expect("a fault");
         let mut random = StdRng::seed_from_u64(1);
         for _ in 0..RANDOM_SESSIONS {
-            let mut sessions = [lone(), connect(&mesh, follower)];
+            // The follower is asked first: it would catch up while the lone node answers.
+            let mut sessions = [connect(&mesh, follower), lone()];
             let mut sent = vec![];
             for _ in 0..2 {
                 let change = random_write(&mut random);
@@ -249,7 +250,7 @@ fn a_lagging_follower_answers_random_requests_like_a_lone_node() {
                 requests.push(Request::String(vec!["commit".to_owned()]));
                 for request in requests {
                     sent.push(format!("{request:?}"));
-                    let [expected, got] = sessions.each_mut().map(|raw| request.run(raw));
+                    let [got, expected] = sessions.each_mut().map(|raw| request.run(raw));
                     assert_eq!(got, expected, "{sent:#?}");
                 }
             }
