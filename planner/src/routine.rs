@@ -47,7 +47,7 @@ struct VariableInfo {
     /// Empty for a temporary of the compiler.
     name: String,
     typing: Typing,
-    /// Its type before any declaration or assignment has run.
+    /// The variable's type before any declaration or assignment has run.
     initial: Arc<ValueType>,
     is_constant: bool,
     not_null: bool,

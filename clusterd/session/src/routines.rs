@@ -76,7 +76,7 @@ pub struct CallStack {
 /// A running call.
 pub struct Call {
     pub program: Arc<Program>,
-    /// Its last request to the session, and the text of that if it is a statement.
+    /// The routine's last request to the session, and its text if it is a statement.
     pub place: Option<Place>,
     pub statement: Option<Arc<str>>,
     pub is_volatile: bool,

@@ -891,7 +891,7 @@ pub(super) fn table_hir(scx: &StatementContext<'_>, target: &Target<'_>) -> Resu
     if let Hir::Get { id, .. } = &mut rows {
         *id = TARGET_ROWS;
     }
-    // Its triggers get the old rows, so the view's owner has to be allowed to read its inputs.
+    // The triggers of a view get the old rows, so its owner has to be allowed to read its inputs.
     if matches!(target.item.kind, ItemKind::View(_)) {
         scx.needs.borrow_mut().read(target.item.id);
     }

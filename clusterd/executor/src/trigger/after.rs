@@ -19,7 +19,7 @@ type TransitionRows = BTreeMap<(GlobalId, Event), Arc<Vec<(Row, Diff)>>>;
 /// The deferred events that fire.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Due {
-    /// Those whose constraints SET CONSTRAINTS has made immediate.
+    /// The events whose constraints SET CONSTRAINTS has made immediate.
     Immediate,
     All,
 }

@@ -28,7 +28,7 @@ pub struct RoutinePlans {
     catalog: Weak<Catalog>,
     context: u64,
     expressions: Vec<Option<ForTypes<Arc<PlannedExpression>>>>,
-    /// Those of the operations, followed by those of the expressions that run as queries.
+    /// The statements of the operations, followed by those of the expressions that run as queries.
     statements: Vec<Option<ForTypes<Arc<Prepared>>>>,
     /// The last columns that each operation has returned.
     rows: Vec<Option<(Arc<RelationDesc>, Arc<ValueType>)>>,

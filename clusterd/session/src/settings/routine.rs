@@ -2,8 +2,8 @@
 //!
 //! This module also keeps the settings that concern triggers.
 //!
-//! Those of a call are local values, so savepoints keep them like others. As in PostgreSQL, a SET LOCAL of the same
-//! setting inside the call ends with the call, and a plain SET outlasts it.
+//! The settings of a call are local values, so savepoints keep them like others. As in PostgreSQL, a SET LOCAL of the
+//! same setting inside the call ends with the call, and a plain SET outlasts it.
 
 use super::Settings;
 use super::value::Value;

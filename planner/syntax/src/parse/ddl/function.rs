@@ -73,7 +73,7 @@ pub(super) fn create_function(parser: &mut StatementParser<'_>) -> Parse<Stateme
     let mut parameters = parameter_list(parser)?;
     let (mut returns, mut returns_set) = (None, false);
     if kind == RoutineKind::Procedure {
-        // Its results are its output parameters.
+        // The results of a procedure are its output parameters.
     } else if parser.accept(&["RETURNS", "TABLE"]) {
         if parameters.iter().any(|p| p.mode.is_output()) {
             let message = "OUT and INOUT arguments aren't allowed in TABLE functions";
