@@ -47,6 +47,7 @@ fn the_examples_of_the_readme_and_the_guides_run() {
             "kafka.md",
             "live-results.md",
             "postgres.md",
+            "procrastinate.md",
             "slow-query.md",
             "team-board.md",
             "terraform.md"
