@@ -22,7 +22,6 @@ mod progress;
 mod query;
 mod runner;
 mod serial;
-mod servers;
 mod session;
 mod step;
 mod themes;
@@ -35,11 +34,11 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
+use crate::servers::Servers;
 use case::{Case, Schedule};
 use checker::{Checker, Demands, Tally};
 use outages::Outage;
 use runner::Runner;
-use servers::Servers;
 use session::Dialect;
 use themes::{THEMES, Theme};
 

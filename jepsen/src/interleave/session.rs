@@ -2,13 +2,13 @@
 
 use std::cell::Cell;
 use std::fmt;
-use std::sync::mpsc;
 
 use anyhow::{Context, Result, anyhow};
 use harness::Target;
 use harness::sql::error_text;
-use tokio::task::JoinHandle;
-use tokio_postgres::{AsyncMessage, Client, NoTls, SimpleQueryMessage};
+use tokio_postgres::{Client, SimpleQueryMessage};
+
+use crate::notice_client::NoticeClient;
 
 pub const SERIALIZATION_FAILURE: &str = "40001";
 pub const DEADLOCK_DETECTED: &str = "40P01";
@@ -152,32 +152,18 @@ impl fmt::Display for Outcome {
 }
 
 pub struct Session {
-    client: Client,
-    driver: JoinHandle<()>,
-    notices: mpsc::Receiver<String>,
+    connection: NoticeClient,
     pid: i32,
     in_block: Cell<bool>,
 }
 
 impl Session {
     pub async fn connect(target: &Target, dialect: Dialect) -> Result<Session> {
-        let connected = target.config().connect(NoTls).await;
-        let (client, mut connection) = connected.context("connecting")?;
-        let (sender, notices) = mpsc::channel();
-        let driver = tokio::spawn(async move {
-            while let Some(Ok(message)) =
-                std::future::poll_fn(|cx| connection.poll_message(cx)).await
-            {
-                if let AsyncMessage::Notice(notice) = message {
-                    let _ = sender.send(notice.message().to_owned());
-                }
-            }
-        });
+        let connection = NoticeClient::connect(target).await?;
+        let client = connection.client();
         let pid = client.query_one("select pg_backend_pid()", &[]).await?;
         let session = Session {
-            client,
-            driver,
-            notices,
+            connection,
             pid: pid.try_get(0)?,
             in_block: Cell::new(false),
         };
@@ -191,7 +177,7 @@ impl Session {
     }
 
     pub fn client(&self) -> &Client {
-        &self.client
+        self.connection.client()
     }
 
     pub fn pid(&self) -> i32 {
@@ -234,8 +220,8 @@ impl Session {
 
     /// Sends the text as it is. Fails only if the connection breaks.
     pub async fn send(&self, text: &str) -> Result<Outcome> {
-        let answer = self.client.simple_query(text).await;
-        let notices = self.notices.try_iter().collect();
+        let answer = self.client().simple_query(text).await;
+        let notices = self.connection.take_notices();
         let messages = match answer {
             Ok(messages) => messages,
             Err(error) => {
@@ -263,11 +249,5 @@ impl Session {
             count,
             notices,
         })
-    }
-}
-
-impl Drop for Session {
-    fn drop(&mut self) {
-        self.driver.abort();
     }
 }

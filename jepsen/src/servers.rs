@@ -1,4 +1,4 @@
-//! The servers of one job.
+//! The servers of one job of `interleave` or `routines`.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use harness::mesh::Mesh;
 use harness::{Launch, Server, Target};
 use tempfile::TempDir;
 
-/// A file system in memory: the checker commits often, and nothing here depends on a sync.
+/// A file system in memory: the checkers commit often, and nothing here depends on a sync.
 const MEMORY_DIRECTORY: &str = "/dev/shm";
 
 /// The processes come before their directory, so that they are dropped first.
