@@ -12,8 +12,8 @@ use super::progress;
 use super::runner::Runner;
 use super::serial::{Coverage, SerialRuns};
 
-/// The classes of the errors that steps provoke: data exceptions and violated constraints.
-const PROVOKED_CLASSES: [&str; 2] = ["22", "23"];
+/// The classes of the errors that steps provoke: data exceptions, violated constraints and RAISE.
+const PROVOKED_CLASSES: [&str; 3] = ["22", "23", "P0"];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Demands {

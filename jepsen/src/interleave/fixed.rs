@@ -6,7 +6,8 @@ use super::locks::Rows;
 use super::session::Scope;
 use super::step::{Kind, QueueRead, Step};
 use super::themes::{
-    ACCOUNTS, BATCHES, COUNTERS, FAMILIES, JOBS, MIGRATIONS, SEATS, SWAPS, TICKETS, TREES,
+    ACCOUNTS, BATCHES, COUNTERS, FAMILIES, JOBS, MIGRATIONS, POSTS, SEATS, SHIFTS, SWAPS, TICKETS,
+    TREES, WALLETS,
 };
 use super::themes::{Theme, add_check, alter_type, create_unique_index};
 
@@ -27,6 +28,8 @@ pub fn cases() -> Vec<Case> {
         migrations(),
         single_statements(),
         stale_states(),
+        triggers(),
+        handlers(),
     ];
     groups.into_iter().flatten().collect()
 }
@@ -376,6 +379,59 @@ fn stale_states() -> Vec<Case> {
             .single(second, &format!("insert into live.purse values ({key}, 0)"));
     }
     vec![rows.expecting(AllCommit), names.expecting(AllCommit)]
+}
+
+/// The writes of triggers wait like others, and their reads are checked.
+fn triggers() -> Vec<Case> {
+    vec![
+        Script::new("counter-trigger", &POSTS)
+            .single(C, "insert into post values (3, 1, null, 0)")
+            .run(A, "delete from post where id = 1")
+            .run(B, "delete from post where id = 3")
+            .waits()
+            .gives("ok 1 NOTICE counting")
+            .commit(&[A, B])
+            .expecting(AllCommit),
+        Script::new("reading-trigger", &POSTS)
+            .run(A, "insert into post values (10, 2, null, 0)")
+            .run(
+                B,
+                "insert into post values (20, 2, null, 0) returning place",
+            )
+            .waits()
+            .gives("(3) NOTICE counting")
+            .commit(&[A, B])
+            .expecting(AllCommit),
+        Script::new("deferred-rule", &SHIFTS)
+            .run(A, "delete from doctor where id = 1")
+            .run(B, "update shift set needs = 2 where id = 1")
+            .run(A, "set constraints all immediate")
+            .run(B, "set constraints all immediate")
+            .commit(&[A, B])
+            .expecting(OneConflict),
+    ]
+}
+
+/// A handler sees a concurrent duplicate, but no conflict. A definer's rights end with its call.
+fn handlers() -> Vec<Case> {
+    let second_waits = |name, call: &str, summary| {
+        Script::new(name, &WALLETS)
+            .run(A, call)
+            .run(B, call)
+            .waits()
+            .gives(summary)
+            .commit(&[A, B])
+            .expecting(AllCommit)
+    };
+    vec![
+        second_waits("caught-duplicate", "select open_wallet(3)", "(exists)"),
+        second_waits("when-others", "select transfer(1, 2)", "(23514)"),
+        second_waits(
+            "definer-waits",
+            "select pay(1), current_user",
+            "(interleave_clerk through nobody,clusterd) NOTICE refused",
+        ),
+    ]
 }
 
 /// The steps of a case in the order of its schedule.

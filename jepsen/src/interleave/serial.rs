@@ -26,6 +26,7 @@ use super::session::{Outcome, Scope, Statement};
 use super::step::{Kind, QueueRead, Step};
 
 const FOREIGN_KEY_VIOLATION: &str = "23503";
+const RAISE_EXCEPTION: &str = "P0001";
 
 /// Which transactions must have a place in the serial order.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -98,10 +99,15 @@ impl<'a> Transaction<'a> {
         end.outcome.state().is_none() && end.statement != Step::rollback().statement(0)
     }
 
-    /// The SQLSTATE with which its COMMIT has failed.
+    /// The SQLSTATE of the constraint that has failed its COMMIT. The error of a deferred trigger is
+    /// no such refusal: the COMMIT of the serial run must report it, too.
     fn refusal(&self) -> Option<&str> {
         let end = self.end();
-        (end.outcome.state()).filter(|_| end.statement.scope == Scope::End)
+        let state = end
+            .outcome
+            .state()
+            .filter(|state| *state != RAISE_EXCEPTION);
+        state.filter(|_| end.statement.scope == Scope::End)
     }
 
     /// A query with LIMIT is none if its transaction inserts into the table. With an unfilled LIMIT

@@ -7,9 +7,12 @@ mod counters;
 mod families;
 mod jobs;
 mod migrations;
+mod posts;
 mod seats;
+mod shifts;
 mod swaps;
 mod tickets;
+mod wallets;
 
 use super::draw::Draw;
 use super::session::Dialect;
@@ -21,11 +24,14 @@ pub use counters::COUNTERS;
 pub use families::{FAMILIES, TREES};
 pub use jobs::JOBS;
 pub use migrations::{MIGRATIONS, add_check, alter_type, create_unique_index};
+pub use posts::POSTS;
 pub use seats::SEATS;
+pub use shifts::SHIFTS;
 pub use swaps::SWAPS;
 pub use tickets::TICKETS;
+pub use wallets::WALLETS;
 
-pub const THEMES: [&Theme; 9] = [
+pub const THEMES: [&Theme; 12] = [
     &SEATS,
     &ACCOUNTS,
     &FAMILIES,
@@ -35,6 +41,9 @@ pub const THEMES: [&Theme; 9] = [
     &TICKETS,
     &BATCHES,
     &SWAPS,
+    &POSTS,
+    &SHIFTS,
+    &WALLETS,
 ];
 
 pub struct Theme {
