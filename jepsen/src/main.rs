@@ -10,6 +10,7 @@
 //!
 //! `interleave` breaks nothing: it runs small transactions in every order of their steps.
 //! Nor does `false-conflicts`, which counts the blocks that fail although their reads still hold.
+//! `routines` compares random functions, procedures and triggers with PostgreSQL's.
 //!
 //! Every run prints its seed and the arguments that replay it, and ends with exit status 0 only if
 //! everything was checked and held.
@@ -41,6 +42,7 @@ mod outage;
 mod parts;
 mod random;
 mod release;
+mod routines;
 mod servers;
 mod source;
 mod topology;
@@ -108,6 +110,9 @@ enum Command {
     Recovery(source::recovery::Options),
     /// Random queries: the view, the interpreter and PostgreSQL must agree.
     Random(random::Options),
+    /// Random functions, procedures and triggers: their results and the order of their calls must
+    /// be PostgreSQL's.
+    Routines(routines::Options),
     /// Small transactions in every order of their steps: each outcome must be that of a serial
     /// order.
     Interleave(interleave::Options),
@@ -161,6 +166,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Sink(options) => source::sink::run(&options).await,
         Command::Source(options) => source::run(&options).await,
         Command::Random(options) => random::run(&options).await,
+        Command::Routines(options) => routines::run(&options).await,
         Command::Interleave(options) => interleave::run(&options).await,
         Command::FalseConflicts(options) => false_conflicts::run(&options).await,
     }?;
