@@ -4,13 +4,14 @@ import type { ComponentChild } from "preact";
 import { useMemo, useState } from "preact/hooks";
 
 /** The library's list has every word of the standard, among them `id`, `name` and `a`. */
-const KEYWORDS = `add all alter analyze and any as asc begin between by cascade case cast check cluster clusters column
-  comment commit conflict connection constraint copy create cross database declare default delete desc distinct do drop
-  else end except exists explain fetch filter for foreign from full function generator grant group having if ilike in
-  index inner insert intersect into is join key lateral left like limit load materialized not nothing nulls of offset on
-  or order outer over partition primary recursive references rename replace reset returning revoke right role rollback
-  savepoint schema secret select sequence set show sink source subscribe table tables temporary then tick to truncate
-  union unique up update using values view when where window with`;
+const KEYWORDS = `add after aggregate all alter analyze and any as asc before begin between by call cascade case cast
+  check cluster clusters column comment commit conflict connection constraint copy create cross database declare default
+  delete desc distinct do drop each else end except execute exists explain fetch filter for foreign from full function
+  generator grant group having if ilike in index inner insert intersect into is join key language lateral left like
+  limit load materialized not nothing nulls of offset on or order outer over partition primary procedure recursive
+  references rename replace reset returning returns revoke right role rollback savepoint schema secret select sequence
+  set show sink source subscribe table tables temporary then tick to trigger truncate union unique up update using
+  values view when where window with`;
 
 export const dialect = SQLDialect.define({ ...PostgreSQL.spec, keywords: KEYWORDS.replace(/\s+/g, " ") });
 

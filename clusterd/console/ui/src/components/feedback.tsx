@@ -30,6 +30,11 @@ export function ErrorMessage({ error, tone = "bad", children }: Parent & { error
       <strong>{sentence(error.message)}</strong> {error.code && <code class="muted">{error.code}</code>}
       {error.detail && <p>{error.detail}</p>}
       {error.hint && <p>{error.hint}</p>}
+      {error.context && (
+        <p>
+          <code>CONTEXT: {error.context}</code>
+        </p>
+      )}
       {children}
     </Callout>
   );

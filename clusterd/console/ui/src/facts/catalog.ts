@@ -86,17 +86,28 @@ export const commentOn = ({ id }: CatalogObject) =>
     columns: { comment: text },
   });
 
+/** Privileges on columns read as in GRANT: `SELECT (a, b)`. Several grantors may have given the same one. */
 export const privilegesOn = ({ oid }: CatalogObject) =>
   query({
     title: "Privileges",
     everyMs: 5000,
     params: [oid],
     sql: `
-      SELECT coalesce(r.name, 'PUBLIC') AS role,
-        string_agg(DISTINCT a.privilege_type, ', ' ORDER BY a.privilege_type) AS privileges
-      FROM pg_class c CROSS JOIN aclexplode(coalesce(c.relacl, acldefault('r', c.relowner))) a
-        LEFT JOIN mz_roles r ON r.oid = a.grantee
-      WHERE c.oid = $1::oid AND c.relkind <> 'i' GROUP BY 1 ORDER BY 1`,
+      WITH grants AS (
+        SELECT a.grantee, a.privilege_type AS privilege
+        FROM pg_class c CROSS JOIN aclexplode(coalesce(c.relacl, acldefault('r', c.relowner))) a
+        WHERE c.oid = $1::oid AND c.relkind <> 'i'
+        UNION
+        SELECT grantee, format('%s (%s)', privilege_type, string_agg(quote_ident(attname), ', ' ORDER BY attnum))
+        FROM (
+          SELECT DISTINCT a.grantee, a.privilege_type, c.attname, c.attnum
+          FROM pg_attribute c CROSS JOIN aclexplode(c.attacl) a
+          WHERE c.attrelid = $1::oid AND NOT c.attisdropped
+        ) on_columns
+        GROUP BY grantee, privilege_type
+      )
+      SELECT coalesce(r.name, 'PUBLIC') AS role, string_agg(g.privilege, ', ' ORDER BY g.privilege) AS privileges
+      FROM grants g LEFT JOIN mz_roles r ON r.oid = g.grantee GROUP BY 1 ORDER BY 1`,
     columns: { role: text, privileges: text },
   });
 

@@ -28,8 +28,11 @@ export function href(page: string, params: Params = {}): string {
 
 export const objectHref = (page: string, { schema, name }: Name) => href(page, { schema, name });
 
-export function selectedName(params: URLSearchParams): Name | undefined {
-  const name = params.get("name");
+/** A routine may have the name of a relation, so its address has another key. */
+export const routineHref = ({ schema, name }: Name) => href("catalog", { schema, routine: name });
+
+export function selectedName(params: URLSearchParams, key: "name" | "routine" = "name"): Name | undefined {
+  const name = params.get(key);
   return name ? { schema: params.get("schema") ?? "public", name } : undefined;
 }
 

@@ -1,7 +1,12 @@
 // The messages of /console/socket.
-import type { Change, Column, ColumnOrder, ErrorFields as SqlError } from "@clusterd/client/protocol";
+import type { Change, Column, ColumnOrder, ErrorFields } from "@clusterd/client/protocol";
 
-export type { Column, SqlError };
+export type { Column };
+
+export interface SqlError extends ErrorFields {
+  /** CONTEXT: where the error arose, such as the lines of the routines that were running. */
+  context?: string;
+}
 
 /** Values as psql shows them. */
 export type Row = (string | null)[];

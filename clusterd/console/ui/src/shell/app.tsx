@@ -14,7 +14,7 @@ export function App() {
   const status = useStore(connection.status);
   const { page, params } = useStore(route);
   const main = useRef<HTMLElement>(null);
-  const place = JSON.stringify([page, params.get("schema"), params.get("name")]);
+  const place = JSON.stringify([page, params.get("schema"), params.get("name"), params.get("routine")]);
   useLayoutEffect(() => {
     if (!main.current?.contains(document.activeElement)) main.current?.focus();
     scrollTo(0, 0);

@@ -42,6 +42,18 @@ scenario("the editor completes, sorts, saves, marks errors and remembers", async
   assert.doesNotMatch(await tab.page.evaluate(() => JSON.stringify(localStorage) + location.href), /hunter2/);
 });
 
+scenario("a dollar-quoted body stays whole, and its notices and the context of its error show", async (tab) => {
+  const body = "$f$ BEGIN RAISE NOTICE $$got; %$$, n USING HINT = 'Not zero.'; RETURN 6 / n; END; $f$";
+  await tab.open("sql");
+  await tab.run(`CREATE FUNCTION share(n int) RETURNS int LANGUAGE plpgsql AS ${body}; SELECT share(2)`);
+  await tab.sees(/CREATE FUNCTION.*Got; 2.*Not zero.*1 row/, "Results");
+  assert.deepEqual(await tab.editor.locator(".tok-string").allInnerTexts(), [body]);
+
+  await tab.run("DO $$ BEGIN PERFORM share(0); END $$");
+  await tab.sees(/Division by zero.*CONTEXT: PL\/pgSQL function share\(integer\) line 1.*PERFORM.*Got; 0/, "Results");
+  assert.doesNotMatch(await tab.region("Results").innerText(), /statements before it/);
+});
+
 scenario("a transaction outlasts other pages and a hidden tab", async (tab) => {
   await tab.open("sql");
   await tab.run("CREATE TABLE notes (n int); BEGIN; INSERT INTO notes VALUES (1)");

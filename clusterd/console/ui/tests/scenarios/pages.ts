@@ -47,6 +47,54 @@ scenario("the expensive operator of a view under load is marked", async (tab) =>
   await environment.run("DROP CLUSTER busy CASCADE");
 });
 
+scenario("the catalog shows routines, triggers and privileges on columns", async (tab) => {
+  await environment.run(
+    "CREATE SCHEMA shop",
+    "CREATE FUNCTION shop.plus(a int, b int DEFAULT 1) RETURNS int SECURITY DEFINER RETURN a + b",
+    "CREATE FUNCTION shop.plus(a text) RETURNS text RETURN a || '+'",
+    "COMMENT ON FUNCTION shop.plus(int, int) IS 'Adds up.'",
+    "CREATE PROCEDURE shop.rest() LANGUAGE plpgsql AS $$ BEGIN NULL; END $$",
+    "CREATE AGGREGATE shop.total(int) (SFUNC = shop.plus, STYPE = int, FINALFUNC = abs, INITCOND = '0')",
+    "CREATE FUNCTION shop.keep() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NEW; END $$",
+    'CREATE TABLE shop.stock (id int, "Price" int)',
+    "CREATE VIEW shop.shelf AS TABLE shop.stock",
+    "CREATE TRIGGER kept BEFORE INSERT ON shop.stock FOR EACH ROW EXECUTE FUNCTION shop.keep()",
+    "CREATE TRIGGER diverted INSTEAD OF INSERT ON shop.shelf FOR EACH ROW EXECUTE FUNCTION shop.keep()",
+    "ALTER TABLE shop.stock DISABLE TRIGGER kept",
+    "CREATE ROLE clerk",
+    'GRANT INSERT, SELECT (id, "Price"), UPDATE ("Price") ON shop.stock TO clerk',
+    "GRANT SELECT (id) ON shop.stock TO PUBLIC",
+  );
+  async function follow(name: string) {
+    await tab.open("catalog", { search: "shop." });
+    await tab.region("Objects").getByRole("link", { name, exact: true }).click();
+  }
+  await follow("plus(integer, integer)");
+  await tab.sees(/Adds up.*Result integer Language sql Security SECURITY DEFINER Schema shop Owner clusterd/);
+  await tab.sees("plus(a integer, b integer DEFAULT 1)", "Signature");
+  await follow("plus(text)");
+  await tab.sees("Type function Result text Language sql Schema shop");
+  await follow("rest()");
+  await tab.sees(/Type procedure Language plpgsql.*BEGIN NULL; END/);
+
+  await follow("total(integer)");
+  await tab.sees(/SFUNC = shop.plus, STYPE = integer, FINALFUNC = \S*abs, INITCOND = '0'/, "Definition");
+  const definition = await tab.region("Definition").locator("pre").innerText();
+  await environment.run("DROP AGGREGATE shop.total(int)");
+  await tab.sees("no object of this name");
+  await environment.run(definition);
+  await tab.sees("Type aggregate Result integer");
+
+  await follow("shelf");
+  await tab.sees("diverted enabled shop.keep() CREATE TRIGGER diverted INSTEAD OF INSERT", "Triggers");
+  await follow("stock");
+  await tab.sees('clerk INSERT, SELECT (id, "Price"), UPDATE ("Price")', "Privileges");
+  await tab.sees("PUBLIC SELECT (id)", "Privileges");
+  await tab.sees("kept disabled", "Triggers");
+  await tab.region("Triggers").getByRole("link", { name: "shop.keep()" }).click();
+  await tab.sees("RETURN NEW;", "Definition");
+});
+
 scenario("markup in names, values, comments and errors stays text", async (tab) => {
   const markup = '<img src=x onerror="alert(1)" id=planted>';
   const [name, view] = [identifier(markup), `${markup}2`];
@@ -56,6 +104,8 @@ scenario("markup in names, values, comments and errors stays text", async (tab) 
     `COMMENT ON TABLE ${name} IS 'about ${markup}'`,
     `COMMENT ON COLUMN ${name}.${name} IS 'column ${markup}'`,
     `CREATE MATERIALIZED VIEW ${identifier(view)} AS SELECT ${name}::int FROM ${name}`,
+    `CREATE FUNCTION ${name}() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'body ${markup}'; END $$`,
+    `CREATE TRIGGER ${name} BEFORE DELETE ON ${name} EXECUTE FUNCTION ${name}()`,
   );
   async function seesAsText(text: string, region?: string) {
     await tab.sees(text, region);
@@ -77,6 +127,12 @@ scenario("markup in names, values, comments and errors stays text", async (tab) 
   await seesAsText(`about ${markup}`);
   await seesAsText(`column ${markup}`, "Columns");
   await seesAsText("<img src=x", "What feeds what");
+  await seesAsText(markup, "Triggers");
+  await tab.region("Triggers").getByRole("link").click();
+  await seesAsText(`body ${markup}`, "Definition");
+  await tab.open("sql");
+  await tab.run(`DELETE FROM ${name}`);
+  await seesAsText(`CONTEXT: PL/pgSQL function ${name}()`, "Results");
   await tab.open("catalog", { name: view });
   await seesAsText(`value ${markup}`);
   await seesAsText("built from its tables", "State");

@@ -3,10 +3,11 @@ import { Loaded } from "../../components/feedback";
 import { Card } from "../../components/layout";
 import { Table } from "../../components/table";
 import * as catalog from "../../facts/catalog";
+import { isRoutine, ROUTINE_TYPES, routines } from "../../facts/routines";
 import { bytes, count } from "../../lib/format";
-import { href, objectHref, route, setParams } from "../../lib/route";
+import { href, objectHref, route, routineHref, setParams } from "../../lib/route";
 import { useStore } from "../../lib/store";
-import { useWatch } from "../../server/watch";
+import { useWatch, type Watched } from "../../server/watch";
 import { statusBadge, useStatuses } from "./status";
 
 export function useSizes(): (object: catalog.CatalogObject) => number | undefined {
@@ -15,12 +16,24 @@ export function useSizes(): (object: catalog.CatalogObject) => number | undefine
   return (object) => (object.type === "table" || catalog.hasDataflow(object) ? sizes.get(object.oid) : undefined);
 }
 
+function useObjects(withRoutines: boolean): Watched<catalog.CatalogObject> {
+  const objects = useWatch(catalog.objects);
+  const more = useWatch(withRoutines ? routines : undefined);
+  if (!withRoutines) return objects;
+  return {
+    rows: [...objects.rows, ...more.rows],
+    loading: objects.loading || more.loading,
+    truncated: objects.truncated || more.truncated,
+    error: objects.error ?? more.error,
+  };
+}
+
 /** The objects of some types, each with a link to `page`. */
 export function ObjectList({ title, page, types }: { title: string; page: string; types: string[] }) {
   const { params } = useStore(route);
   const search = params.get("search") ?? "";
   const type = params.get("type") ?? "";
-  const objects = useWatch(catalog.objects);
+  const objects = useObjects(types.some((name) => ROUTINE_TYPES.includes(name)));
   const statusOf = useStatuses();
   const sizeOf = useSizes();
   const all = objects.rows.filter((object) => types.includes(object.type));
@@ -66,7 +79,9 @@ export function ObjectList({ title, page, types }: { title: string; page: string
             {
               title: "Name",
               value: ({ name }) => name,
-              cell: (object) => <a href={objectHref(page, object)}>{object.name}</a>,
+              cell: (object) => (
+                <a href={isRoutine(object) ? routineHref(object) : objectHref(page, object)}>{object.name}</a>
+              ),
             },
             { title: "Schema", value: (object) => object.schema },
             { title: "Type", value: (object) => object.type },

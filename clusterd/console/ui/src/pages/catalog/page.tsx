@@ -12,6 +12,7 @@ import {
   TYPES,
   type CatalogObject,
 } from "../../facts/catalog";
+import { ROUTINE_TYPES, routines } from "../../facts/routines";
 import { bytes } from "../../lib/format";
 import { href, objectHref, selectedName } from "../../lib/route";
 import { displayName, qualified } from "../../lib/sql";
@@ -20,15 +21,27 @@ import { useWatch } from "../../server/watch";
 import { Graph } from "./graph";
 import { ObjectList, useSizes } from "./list";
 import { Lookup } from "./lookup";
+import { RoutineDetails } from "./routine";
 import { NO_PROGRESS, SOURCE_STOPPED, statusBadge, useStatuses } from "./status";
 import { TableStorage, ViewStorage } from "./storage";
+import { Triggers } from "./triggers";
 
 export function CatalogPage({ params, hello }: PageProps) {
   const name = selectedName(params);
   if (name) return <Lookup name={name}>{(object, all) => <Details object={object} all={all} />}</Lookup>;
+  const routine = selectedName(params, "routine");
+  if (routine)
+    return (
+      <Lookup name={routine} among={routines}>
+        {(found) => <RoutineDetails routine={found} />}
+      </Lookup>
+    );
   return (
-    <Page title="Catalog" note={`The tables, views, indexes, sources and sinks of database ${hello.database}.`}>
-      <ObjectList title="Objects" page="catalog" types={TYPES} />
+    <Page
+      title="Catalog"
+      note={`The tables, views, indexes, sources, sinks and routines of database ${hello.database}.`}
+    >
+      <ObjectList title="Objects" page="catalog" types={[...TYPES, ...ROUTINE_TYPES]} />
     </Page>
   );
 }
@@ -113,6 +126,7 @@ function Details({ object, all }: { object: CatalogObject; all: CatalogObject[] 
           </Loaded>
         </Card>
       </div>
+      {(object.type === "table" || object.type === "view") && <Triggers object={object} />}
       <Card title="Definition">
         <Loaded watched={definition}>
           <Code text={definition.rows[0]?.create_sql ?? ""} />

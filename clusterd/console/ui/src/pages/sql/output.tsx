@@ -21,7 +21,7 @@ export function Output() {
     <section class="stack" aria-label="Results" aria-busy={running}>
       {running && <Progress pid={pid} />}
       <ErrorMessage error={error}>
-        {outputs.length > 0 && (
+        {outputs.some(({ type }) => type === "result") && (
           <p>
             {transactional
               ? "The results before it follow, but only what was committed has taken effect."
