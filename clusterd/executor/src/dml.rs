@@ -446,6 +446,9 @@ impl DmlChanges<'_> {
     }
 
     fn note(&mut self, event: Event, old: Option<&Row>, new: Option<&Row>, copies: Diff) {
+        if let Some(new) = new {
+            self.checks.add(CheckedRows::Stored, new);
+        }
         if let Some(events) = &mut self.events {
             let (old, new) = (old.cloned(), new.cloned());
             events.push((RowChange { event, old, new }, copies));

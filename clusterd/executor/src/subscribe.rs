@@ -29,6 +29,7 @@ use optimizer::optimize::bind_mir;
 use plan::Mir;
 use plan::explain::Names;
 use planner::plans::SubscribePlan;
+use planner::statement::rights::Needs;
 use query::Query;
 use repr::error::Result;
 use repr::{GlobalId, Notice, SqlError, SqlState};
@@ -60,6 +61,7 @@ struct BoundQuery {
 pub async fn subscribe(
     attempt: &mut Attempt<'_>,
     plan: &SubscribePlan,
+    needs: &Needs,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Subscription, Failure> {
@@ -71,7 +73,13 @@ pub async fn subscribe(
         .into());
     }
     let (catalog, mut plan) = (point.state.catalog(), plan.clone());
-    let admission = rights::admission(attempt.context, attempt.txn, plan.mir.depends_on(), point)?;
+    let admission = rights::admission(
+        attempt.context,
+        attempt.txn,
+        plan.mir.depends_on(),
+        needs,
+        point,
+    )?;
     let (bound, looked_up) = with_values(attempt, catalog, |values| {
         let times = plan.as_of.iter_mut().map(|as_of| &mut as_of.time);
         for time in times.chain(&mut plan.up_to) {

@@ -47,9 +47,14 @@ impl Admission {
 
     /// As [`Admission::check`], for the definitions that its views have now.
     pub(crate) fn renew(&mut self, catalog: &Catalog) -> Result<()> {
-        self.needs = Needs::of_reading(self.reads.iter().copied(), catalog)?;
+        self.needs = self.needs_in(catalog)?;
         Authorizer::of(catalog, &self.user)?.check_needs(&self.needs)?;
         self.check_policies(catalog)
+    }
+
+    fn needs_in(&self, catalog: &Catalog) -> Result<Needs> {
+        let all = Needs::of_reading(self.reads.iter().copied(), catalog)?;
+        Ok(all.with_columns_of(&self.needs))
     }
 
     /// Whether row-level security applies to one of the relations.
@@ -69,8 +74,7 @@ impl Admission {
             return Ok(());
         }
         // A view may have got or lost `security_invoker`.
-        let needs = Needs::of_reading(self.reads.iter().copied(), catalog)?;
-        let now = Authorizer::of(catalog, &self.user)?.authorize(&needs)?;
+        let now = Authorizer::of(catalog, &self.user)?.authorize(&self.needs_in(catalog)?)?;
         match self.policies.changed_in(&now, catalog) {
             None => Ok(()),
             Some(relation) => Err(policies_changed(
@@ -142,11 +146,12 @@ pub async fn confirm_rights(attempt: &Attempt<'_>) -> Result<()> {
     }
 }
 
-/// For a read that goes on after its statement.
+/// For a read that goes on after its statement. The needs of that tell which columns it reads.
 pub fn admission(
     context: &Context,
     txn: &Transaction,
     mut reads: BTreeSet<GlobalId>,
+    statement: &Needs,
     point: &ReadPoint,
 ) -> Result<Admission> {
     let has_own_catalog = !txn.catalog_changes().ops().is_empty();
@@ -155,7 +160,7 @@ pub fn admission(
     // Only a policy can have named a relation in a schema that the role may not use. The privileges
     // on it are checked with the policy.
     reads.retain(|id| guard.check_schema_of(*id).is_ok());
-    let needs = Needs::of_reading(reads.iter().copied(), catalog)?;
+    let needs = Needs::of_reading(reads.iter().copied(), catalog)?.with_columns_of(statement);
     Ok(Admission {
         user: context.role().to_owned(),
         policies: guard.policies(&needs)?,
@@ -176,7 +181,7 @@ pub fn admission_of(
     Ok(Admission {
         needs: statement.needs.clone(),
         policies: statement.policies.clone(),
-        ..admission(context, txn, BTreeSet::new(), point)?
+        ..admission(context, txn, BTreeSet::new(), &statement.needs, point)?
     })
 }
 

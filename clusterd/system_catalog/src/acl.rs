@@ -4,10 +4,10 @@
 use super::BuiltinCtx;
 use super::object::{Kind, Object, oid};
 use super::table::{Table, array, yes_or_no};
-use catalog::grants::{DefaultsFor, Grant, Privileges, usual_for_new};
+use catalog::grants::{DefaultsFor, Grant, Privileges, add, usual_for_new};
 use catalog::types::TypeKind;
 use catalog::{Catalog, Subject, is_dropped};
-use repr::{Datum, RoleId, RowArena, SchemaId};
+use repr::{Datum, GlobalId, RoleId, RowArena, SchemaId};
 use syntax::name::quote;
 
 /// One grant as an `aclitem`; a `*` follows what may be passed on.
@@ -137,6 +137,7 @@ impl BuiltinCtx<'_> {
             let mut all = Privileges::ALL.iter();
             self.catalog.owns(rights, on)
                 || all.any(|(one, ..)| self.catalog.permits(rights, on, *one))
+                || matches!(on, Subject::Item(id) if self.catalog.permits_on_a_column(rights, *id, Privileges::OF_COLUMNS))
         })
     }
 }
@@ -186,8 +187,8 @@ pub(super) fn usage_privileges(ctx: &BuiltinCtx<'_>, with_public: bool, table: &
     }
 }
 
-/// Tables and views with who may use them. `with_public`: also what everybody may do.
-fn granted<'a>(ctx: &BuiltinCtx<'a>, with_public: bool) -> Vec<(Object<'a>, Grant)> {
+/// Tables and views with their grants.
+fn granted<'a>(ctx: &BuiltinCtx<'a>) -> Vec<(Object<'a>, Vec<Grant>)> {
     let mut found = vec![];
     for object in ctx.objects() {
         if !matches!(object.relkind(), "r" | "v") || ctx.is_foreign(&object) {
@@ -198,9 +199,7 @@ fn granted<'a>(ctx: &BuiltinCtx<'a>, with_public: bool) -> Vec<(Object<'a>, Gran
             Kind::Key(..) | Kind::Composite(..) => vec![],
             Kind::Item(item) => ctx.catalog.grants_on(&Subject::Item(item.id)),
         };
-        let grants = grants.into_iter();
-        let shown = grants.filter(|grant| is_shown(ctx, grant, with_public));
-        found.extend(shown.map(|grant| (object, grant)));
+        found.push((object, grants));
     }
     found
 }
@@ -236,8 +235,13 @@ fn privileges<'a>(
 
 /// table_privileges; role_table_grants without what everybody may do.
 pub(super) fn table_privileges(ctx: &BuiltinCtx<'_>, with_public: bool, table: &mut Table) {
-    for (object, grant) in granted(ctx, with_public) {
-        for mut row in privileges(ctx, &object, &grant, Privileges::OF_RELATIONS) {
+    for (object, grants) in granted(ctx) {
+        let shown = grants
+            .iter()
+            .filter(|grant| is_shown(ctx, grant, with_public));
+        for mut row in
+            shown.flat_map(|grant| privileges(ctx, &object, grant, Privileges::OF_RELATIONS))
+        {
             let selects = row.contains(&("privilege_type", Datum::String("SELECT")));
             row.push(("with_hierarchy", yes_or_no(selects)));
             table.add(&row);
@@ -245,18 +249,31 @@ pub(super) fn table_privileges(ctx: &BuiltinCtx<'_>, with_public: bool, table: &
     }
 }
 
-/// The same for columns: each has what its table has.
+/// The same for columns: each has its own privileges, and those of its table.
 pub(super) fn column_privileges(ctx: &BuiltinCtx<'_>, with_public: bool, table: &mut Table) {
-    let of_columns = Privileges::INSERT
-        .and(Privileges::SELECT)
-        .and(Privileges::UPDATE)
-        .and(Privileges::REFERENCES);
-    for (object, grant) in granted(ctx, with_public) {
+    for (object, of_table) in granted(ctx) {
         let columns = object.columns(ctx.catalog);
-        for column in columns.iter().filter(|column| !is_dropped(column.name)) {
-            for mut row in privileges(ctx, &object, &grant, of_columns) {
-                row.push(("column_name", Datum::String(column.name)));
-                table.add(&row);
+        for (column, at) in columns
+            .iter()
+            .zip(0..)
+            .filter(|(column, _)| !is_dropped(column.name))
+        {
+            let on = Subject::Column {
+                of: GlobalId(object.oid.into()),
+                column: at,
+            };
+            let mut grants = of_table.clone();
+            for own in ctx.catalog.grants.get(&on).unwrap_or_default() {
+                add(&mut grants, *own);
+            }
+            for grant in grants
+                .iter()
+                .filter(|grant| is_shown(ctx, grant, with_public))
+            {
+                for mut row in privileges(ctx, &object, grant, Privileges::OF_COLUMNS) {
+                    row.push(("column_name", Datum::String(column.name)));
+                    table.add(&row);
+                }
             }
         }
     }

@@ -176,6 +176,13 @@ pub(super) fn pg_attribute(ctx: &BuiltinCtx<'_>, table: &mut Table) {
                 Identity::Always => "a",
                 Identity::ByDefault => "d",
             });
+            let (on, arena) = (
+                Subject::Column {
+                    of: GlobalId(object.oid.into()),
+                    column: i as u32,
+                },
+                RowArena::new(),
+            );
             table.add(&[
                 ("attrelid", Datum::Oid(object.oid)),
                 ("attname", Datum::String(&name)),
@@ -202,6 +209,7 @@ pub(super) fn pg_attribute(ctx: &BuiltinCtx<'_>, table: &mut Table) {
                     "attgenerated",
                     Datum::String(if column.generation.is_some() { "s" } else { "" }),
                 ),
+                ("attacl", acl::acl(ctx.catalog, &on, &arena)),
                 ("attislocal", Datum::TRUE),
                 ("attcollation", Datum::Oid(collation)),
             ]);

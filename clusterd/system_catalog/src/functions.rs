@@ -317,7 +317,7 @@ impl fmt::Debug for CatalogFunctions {
 impl CatalogFns for CatalogFunctions {
     fn has_privilege(
         &self,
-        of: PrivilegeOf,
+        of: PrivilegeOf<'_>,
         role: Option<Datum<'_>>,
         object: Datum<'_>,
         wanted: &str,

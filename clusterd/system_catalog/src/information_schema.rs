@@ -5,10 +5,11 @@ use super::sql_text::view_definition;
 use super::table::{Table, yes_or_no};
 use super::{BuiltinCtx, acl, constraint_views, usage};
 use catalog::access::predefined_roles;
+use catalog::security::CheckOption;
 use catalog::triggers::Event;
 use catalog::{Identity, Item, Subject, is_dropped};
 use planner::statement::dml::writable::WritableRelations;
-use repr::{Datum, NumericTypmod, SqlType};
+use repr::{Datum, GlobalId, NumericTypmod, SqlType};
 
 /// Relations that are not listed here describe objects that do not exist in this system; they are
 /// empty.
@@ -137,7 +138,14 @@ fn views(ctx: &BuiltinCtx<'_>, table: &mut Table) {
                 "view_definition",
                 definition.as_deref().map_or(Datum::Null, Datum::String),
             ),
-            ("check_option", Datum::String("NONE")),
+            (
+                "check_option",
+                Datum::String(match ctx.catalog.security_of(item.id).check_option {
+                    None => "NONE",
+                    Some(CheckOption::Local) => "LOCAL",
+                    Some(CheckOption::Cascaded) => "CASCADED",
+                }),
+            ),
             ("is_updatable", writable),
             ("is_insertable_into", writable),
             ("is_trigger_updatable", by_trigger(Event::Update)),
@@ -177,6 +185,13 @@ fn columns(ctx: &BuiltinCtx<'_>, table: &mut Table) {
         let columns = columns.iter().zip(1..);
         for (column, number) in columns.filter(|(column, _)| !is_dropped(column.name)) {
             let place = usize::try_from(number - 1).unwrap_or_default();
+            let on = Subject::Column {
+                of: GlobalId(object.oid.into()),
+                column: place as u32,
+            };
+            if matches!(object.kind, Kind::Item(_)) && !ctx.has_any_privilege(&on) {
+                continue;
+            }
             let domain = ctx.domain_of(object.oid, place);
             let domain_schema = domain.and_then(|domain| ctx.catalog.schemas.get(&domain.schema));
             let domain_schema = domain_schema.map(|schema| schema.name.as_str());
@@ -187,7 +202,7 @@ fn columns(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             let identity = ctx.identity(object.oid, column.default);
             let default = column.default.filter(|_| identity.is_none());
             let default = default.map(|sql| ctx.shown_default(sql, &column.ty));
-            let on = repr::GlobalId(object.oid.into());
+            let on = GlobalId(object.oid.into());
             let generation_text = column.generation.map(|sql| {
                 let shown = planner::statement::definition::shown::shown_expr(ctx.catalog, on, sql);
                 ctx.with_short_types(shown.unwrap_or_else(|| sql.to_owned()))

@@ -3,7 +3,7 @@
 //! An object without an entry has the privileges that it is made with: all for its owner, and some
 //! for everybody.
 
-use repr::{DatabaseId, Feature, RoleId, SchemaId};
+use repr::{DatabaseId, Feature, GlobalId, RoleId, SchemaId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,6 +55,10 @@ impl Privileges {
 
     /// All privileges of tables, views and the like.
     pub const OF_RELATIONS: Privileges = Privileges(0x7f);
+    pub const OF_COLUMNS: Privileges = Privileges::INSERT
+        .and(Privileges::SELECT)
+        .and(Privileges::UPDATE)
+        .and(Privileges::REFERENCES);
     pub const OF_SEQUENCES: Privileges = Privileges::SELECT
         .and(Privileges::UPDATE)
         .and(Privileges::USAGE);
@@ -195,7 +199,17 @@ impl Grants {
     }
 
     pub fn set(&mut self, on: Subject, grants: Vec<Grant>) {
-        self.objects.insert(on, grants);
+        match on {
+            // A column is made without privileges.
+            Subject::Column { .. } if grants.is_empty() => self.objects.remove(&on),
+            _ => self.objects.insert(on, grants),
+        };
+    }
+
+    /// The columns of a relation that have privileges of their own.
+    pub fn columns_of(&self, of: GlobalId) -> impl Iterator<Item = Subject> {
+        let [first, last] = [0, u32::MAX].map(|column| Subject::Column { of, column });
+        self.objects.range(first..=last).map(|(on, _)| *on)
     }
 
     pub fn set_owner(&mut self, on: Subject, owner: RoleId) {
@@ -384,8 +398,8 @@ impl Catalog {
             Subject::Type(_) | Subject::External(_) => Privileges::USAGE,
             Subject::Function(_) => Privileges::EXECUTE,
             Subject::System => Privileges::OF_SYSTEM,
-            Subject::Column { .. }
-            | Subject::Role(_)
+            Subject::Column { .. } => Privileges::OF_COLUMNS,
+            Subject::Role(_)
             | Subject::Constraint(_)
             | Subject::Policy(_)
             | Subject::Trigger(_) => Privileges::NONE,
@@ -403,8 +417,8 @@ impl Catalog {
             Subject::Schema(id) if self.schemas.get(id).is_some_and(|s| s.name == "public") => {
                 Privileges::USAGE
             }
+            Subject::Column { .. } => return vec![],
             Subject::Item(_)
-            | Subject::Column { .. }
             | Subject::Constraint(_)
             | Subject::Policy(_)
             | Subject::Trigger(_)
@@ -452,11 +466,21 @@ impl Catalog {
         Some(grants)
     }
 
+    /// The grants that count for an object. Those on a relation count for each of its columns.
+    pub fn grants_covering(&self, on: &Subject) -> Vec<Grant> {
+        let mut grants = self.grants_on(on);
+        if let Subject::Column { of, .. } = on {
+            grants.extend(self.grants_on(&Subject::Item(*of)));
+        }
+        grants
+    }
+
     /// Whether all wanted privileges on an object are there.
     pub fn permits(&self, rights: &Rights, on: &Subject, wanted: Privileges) -> bool {
-        if rights.is_superuser {
-            return true;
-        }
+        rights.is_superuser || self.held(rights, on).contains(wanted)
+    }
+
+    fn held(&self, rights: &Rights, on: &Subject) -> Privileges {
         let held = |grants: &[Grant]| {
             let own = grants.iter();
             let own = own.filter(|grant| grant.to.is_none_or(|to| self.acts_for(rights, to, on)));
@@ -467,8 +491,18 @@ impl Catalog {
             (None, Some(owner)) => held(&self.usual_grants(on, owner)),
             (None, None) => Privileges::NONE,
         };
-        held.and(Catalog::held_everywhere(rights, on))
-            .contains(wanted)
+        held.and(match on {
+            Subject::Column { of, .. } => self.held(rights, &Subject::Item(*of)),
+            _ => Catalog::held_everywhere(rights, on),
+        })
+    }
+
+    /// Whether one of these privileges is there on a relation, or on one of its columns.
+    pub fn permits_on_a_column(&self, rights: &Rights, of: GlobalId, enough: Privileges) -> bool {
+        let mut all = [Subject::Item(of)]
+            .into_iter()
+            .chain(self.grants.columns_of(of));
+        all.any(|on| self.permits_any(rights, &on, enough))
     }
 
     /// The privileges on all objects that come with predefined roles.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 /// The security settings of one relation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredSecurity", into = "StoredSecurity")]
 pub struct RelationSecurity {
     /// ENABLE ROW LEVEL SECURITY. Without it the policies have no effect.
     pub is_enabled: bool,
@@ -20,6 +21,17 @@ pub struct RelationSecurity {
     pub is_barrier: bool,
     /// The option `security_invoker`: the view's inputs are read as the current user.
     pub is_invoker: bool,
+    /// From feature level 4 on.
+    pub check_option: Option<CheckOption>,
+}
+
+/// The conditions that a row must satisfy if it is written through a view.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CheckOption {
+    /// The view's own. Each view below it decides for its own conditions.
+    Local,
+    /// Also those of all views below it.
+    Cascaded,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,12 +88,85 @@ impl RelationSecurity {
         let options = [
             (self.is_barrier, "security_barrier=true"),
             (self.is_invoker, "security_invoker=true"),
+            (
+                self.check_option == Some(CheckOption::Local),
+                "check_option=local",
+            ),
+            (
+                self.check_option == Some(CheckOption::Cascaded),
+                "check_option=cascaded",
+            ),
             (self.is_enabled, "row_security=true"),
         ];
         options
             .into_iter()
             .filter_map(|(is_set, option)| is_set.then_some(option))
             .collect()
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredSecurity {
+    is_enabled: bool,
+    is_forced: bool,
+    policies: Vec<Arc<Policy>>,
+    is_barrier: bool,
+    /// At level 3 this byte is the boolean `is_invoker`, which is why that has the lowest bit.
+    flags: u8,
+}
+
+const INVOKER: u8 = 1;
+const CHECKS_LOCAL: u8 = 2;
+const CHECKS_CASCADED: u8 = 4;
+
+impl From<RelationSecurity> for StoredSecurity {
+    fn from(security: RelationSecurity) -> StoredSecurity {
+        let RelationSecurity {
+            is_enabled,
+            is_forced,
+            policies,
+            is_barrier,
+            is_invoker,
+            check_option,
+        } = security;
+        let checks = match check_option {
+            None => 0,
+            Some(CheckOption::Local) => CHECKS_LOCAL,
+            Some(CheckOption::Cascaded) => CHECKS_CASCADED,
+        };
+        let flags = checks | if is_invoker { INVOKER } else { 0 };
+        StoredSecurity {
+            is_enabled,
+            is_forced,
+            policies,
+            is_barrier,
+            flags,
+        }
+    }
+}
+
+impl From<StoredSecurity> for RelationSecurity {
+    fn from(stored: StoredSecurity) -> RelationSecurity {
+        let StoredSecurity {
+            is_enabled,
+            is_forced,
+            policies,
+            is_barrier,
+            flags,
+        } = stored;
+        let check_option = match flags & !INVOKER {
+            0 => None,
+            CHECKS_LOCAL => Some(CheckOption::Local),
+            _ => Some(CheckOption::Cascaded),
+        };
+        RelationSecurity {
+            is_enabled,
+            is_forced,
+            policies,
+            is_barrier,
+            is_invoker: flags & INVOKER != 0,
+            check_option,
+        }
     }
 }
 
@@ -110,6 +195,7 @@ impl Catalog {
             policies: vec![],
             is_barrier: false,
             is_invoker: false,
+            check_option: None,
         };
         self.properties
             .of(relation)

@@ -664,12 +664,17 @@ has_column_privilege(oid,int2,text) bool column_privilege
 has_column_privilege(name,text,text,text) bool column_privilege
 has_column_privilege(name,oid,text,text) bool column_privilege
 has_column_privilege(name,oid,int2,text) bool column_privilege
-has_any_column_privilege(text,text) bool relation_privilege
-has_any_column_privilege(oid,text) bool relation_privilege
-has_any_column_privilege(name,text,text) bool relation_privilege
-has_any_column_privilege(name,oid,text) bool relation_privilege
-has_any_column_privilege(oid,text,text) bool relation_privilege
-has_any_column_privilege(oid,oid,text) bool relation_privilege
+has_column_privilege(name,text,int2,text) bool column_privilege
+has_column_privilege(oid,text,text,text) bool column_privilege
+has_column_privilege(oid,text,int2,text) bool column_privilege
+has_column_privilege(oid,oid,text,text) bool column_privilege
+has_column_privilege(oid,oid,int2,text) bool column_privilege
+has_any_column_privilege(text,text) bool any_column_privilege
+has_any_column_privilege(oid,text) bool any_column_privilege
+has_any_column_privilege(name,text,text) bool any_column_privilege
+has_any_column_privilege(name,oid,text) bool any_column_privilege
+has_any_column_privilege(oid,text,text) bool any_column_privilege
+has_any_column_privilege(oid,oid,text) bool any_column_privilege
 : The same for columns, which have the privileges of their table.
 has_parameter_privilege(text,text) bool parameter_access
 has_parameter_privilege(name,text,text) bool parameter_access

@@ -144,6 +144,7 @@ pub fn scalar_at_level(scalar: &mut ScalarExpr, level: Level) -> Result<(), SqlE
         }
         ScalarExpr::Call { func, .. } => match func
             .at_level(level)
+            .or_else(|| of_whole_relations(*func, level))
             .or_else(|| by_text(*func))
             .or_else(|| of_builtins(*func))
         {
@@ -171,6 +172,12 @@ pub fn scalar_at_level(scalar: &mut ScalarExpr, level: Level) -> Result<(), SqlE
 pub fn not_yet(what: &str) -> SqlError {
     let message = format!("{what} cannot be used until all nodes run this release");
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(VERSIONS)
+}
+
+/// Releases without privileges on columns ask for those of the relation.
+fn of_whole_relations(func: Func, level: Level) -> Option<Func> {
+    (func.name() == "any_column_privilege")
+        .then(|| Func::get("relation_privilege").at_level(level))?
 }
 
 /// The first release's substitute for a function that is not a corrected version of another. That

@@ -59,7 +59,7 @@ pub struct InsertPlan {
 pub struct PolicyCheck {
     pub rows: CheckedRows,
     /// Reads [`CHECKED_ROWS`](crate::statement::CHECKED_ROWS), and returns an index into `errors`
-    /// (int4) for each row that violates a policy.
+    /// (int4) for each row that violates a policy or the check option of a view.
     pub violations: Mir,
     pub errors: Vec<repr::SqlError>,
 }
@@ -74,6 +74,8 @@ pub enum CheckedRows {
     Updated,
     /// The rows that MERGE deletes.
     Deleted,
+    /// The rows that are inserted, and the new versions of updated ones.
+    Stored,
 }
 
 /// ON CONFLICT: how an INSERT handles rows whose key already exists.

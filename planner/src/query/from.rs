@@ -21,6 +21,7 @@ use crate::query::{concrete_outputs, plan_query};
 use crate::scope::{RelationName, Scope, ScopeColumn, TABLEOID, ascending};
 use crate::session::SessionView;
 use crate::statement::definition::time_columns::with_read_time;
+use crate::statement::rights::Columns;
 use crate::types::coerce::Typed;
 use crate::types::scale;
 use catalog::{ItemKind, is_dropped};
@@ -525,7 +526,7 @@ pub(super) fn named_relation(
         && !qcx.stored
         && let Some(builtin) = terraform::substitute(qcx.session, name)?
     {
-        note_read(qcx, builtin.id);
+        note_read(qcx, builtin.id, &Columns::ANY);
         let (hir, _) = relation_hir(&Relation::Builtin(builtin), builtin.schema)?;
         return Ok((hir, desc_scope(&builtin.desc, None, &name.name)));
     }
@@ -537,7 +538,7 @@ pub(super) fn named_relation(
     {
         return Err(unsupported_feature("a view that reads a sequence").at(name.position));
     }
-    note_read(qcx, relation.id());
+    note_read(qcx, relation.id(), &Columns::ANY);
     let schema = name
         .schema
         .clone()

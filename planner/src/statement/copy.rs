@@ -21,8 +21,10 @@ use crate::query::row_security::visible_rows;
 use crate::query::{QueryContext, condition, desc_scope, relation_hir};
 use crate::session::SessionView;
 use crate::statement::dml::{self, row_rules};
+use crate::statement::rights::Columns;
 use crate::statement::{self, query};
 use catalog::ItemKind;
+use catalog::grants::Privileges;
 use options::{CopySubject, copy_options};
 use plan::Mir;
 use plan::{Finishing, ScalarExpr};
@@ -67,6 +69,7 @@ fn copy_from(
     }
     let mut queries = vec![];
     let row = scx.with_queries(params, |p| {
+        target.note_write(p, Privileges::INSERT, &positions);
         copied_row(scx.session, p, &target, &positions, &mut queries)
     })?;
     let (row, sequences) = row;
@@ -258,8 +261,15 @@ fn copy_relation(
             .iter()
             .map(|c| (all.names[*c].clone(), all.types[*c].clone())),
     );
-    note_read(planner, relation.id());
-    let (hir, _) = visible_rows(planner, &relation, relation_hir(&relation, "")?)?;
+    let (hir, scope) = visible_rows(planner, &relation, relation_hir(&relation, "")?)?;
+    let origins = outputs
+        .iter()
+        .filter_map(|column| scope.columns[*column].origin);
+    note_read(
+        planner,
+        relation.id(),
+        &Columns::of(origins.map(|of| of.number as usize - 1)),
+    );
     Ok(SelectPlan {
         mir: lower(hir.project(outputs))?,
         finishing: Finishing::trivial(desc.arity()),

@@ -25,6 +25,7 @@ use crate::query::expr::json::assign_part;
 use crate::query::expr::subquery::row_subquery;
 use crate::query::function::sequence_fn;
 use crate::query::needs::watch_target;
+use crate::query::needs::{WrittenTable, note_write};
 use crate::query::select::project_set::calls_table_function;
 use crate::query::set_operation::item_position;
 use crate::query::with::lower_with_ctes;
@@ -35,8 +36,10 @@ use crate::query::{
 use crate::scope::{RelationName, Scope, Written};
 use crate::session::SessionView;
 use crate::statement::ddl::sequence::column::{check_updatable, ignores_value};
+use crate::statement::rights::Columns;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
+use catalog::grants::Privileges;
 use catalog::rules::Rule;
 use catalog::security::PolicyCommand;
 use catalog::triggers::Event;
@@ -114,7 +117,24 @@ impl Target<'_> {
 
     fn views(&self) -> Vec<GlobalId> {
         let shown = self.shown.iter();
-        shown.flat_map(|view| view.views.iter().copied()).collect()
+        shown
+            .flat_map(|view| &view.views)
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
+    fn written(&self) -> WrittenTable {
+        let views = self.shown.as_ref().map(|view| view.views.clone());
+        WrittenTable {
+            table: self.item.id,
+            views: views.unwrap_or_default(),
+        }
+    }
+
+    /// Notes that the statement needs a privilege on these columns.
+    pub fn note_write(&self, planner: &QueryContext<'_>, privilege: Privileges, columns: &[usize]) {
+        let columns = Columns::of(columns.iter().copied());
+        note_write(planner, &self.written(), privilege, &columns);
     }
 
     /// The stored default of a column.
@@ -329,6 +349,7 @@ pub(super) fn insert(
     scx.with_queries(params, |planner| {
         let (rows, drawn, order_by) = match &insert.source {
             None => {
+                target.note_write(planner, Privileges::INSERT, &[]);
                 let mut row = vec![];
                 for column in 0..target.desc.arity() {
                     row.push(default(scx.session, planner, &target, column)?);
@@ -344,7 +365,7 @@ pub(super) fn insert(
         let (rows, sequences) = lower_rows(planner, rows, arity)?;
         let alias = insert.table_alias.as_ref().map(|a| fold(&a.alias));
         let scope = target_scope(scx.session, &target, alias);
-        watch_target(planner, &scope, target.item.id, target.views());
+        watch_target(planner, &scope, target.written());
         let inference = scx.clauses.inference(insert);
         let on_conflict = on_conflict
             .map(|on| conflict::on_conflict(scx.session, planner, &target, &scope, on, inference))
@@ -413,6 +434,7 @@ fn source_rows(
     let extra = item_position(&query.body, columns.len());
     check_count(given, columns.len(), named, extra)?;
     let columns = &columns[..given.min(columns.len())];
+    target.note_write(planner, Privileges::INSERT, columns);
     let mut hir = hir;
     let mut types: Vec<SqlType> = scope.columns.iter().map(|c| c.ty.ty.clone()).collect();
     for (i, column) in columns.iter().enumerate() {
@@ -470,6 +492,11 @@ fn values_rows(
     let arity = target.desc.arity();
     let mut by_column: Vec<Vec<HirScalar>> = vec![vec![]; arity];
     let width = rows.first().map_or(0, |r| r.len());
+    target.note_write(
+        planner,
+        Privileges::INSERT,
+        &columns[..width.min(columns.len())],
+    );
     for row in rows {
         if row.len() != width {
             let at = row.first().map_or(0, |e| position(e.span()));
@@ -583,7 +610,7 @@ pub(crate) fn update(
     let scope = target_scope(scx.session, &target, alias);
     let arity = target.desc.arity();
     scx.with_queries(params, |planner| {
-        watch_target(planner, &scope, target.item.id, target.views());
+        watch_target(planner, &scope, target.written());
         let mut hir = table_hir(scx, &target)?;
         let mut all = scope.clone();
         let mut joined = false;
@@ -680,7 +707,8 @@ pub(super) fn assigned_row(
             values[column] = Some(value);
         }
     }
-    let assigned = (0..arity).filter(|c| values[*c].is_some()).collect();
+    let assigned = Vec::from_iter((0..arity).filter(|c| values[*c].is_some()));
+    target.note_write(planner, Privileges::UPDATE, &assigned);
     let new = values
         .into_iter()
         .enumerate()
@@ -809,7 +837,7 @@ pub(super) fn delete(
     let (target, alias) = dml_table(scx.session, table, "delete from")?;
     let scope = target_scope(scx.session, &target, alias);
     scx.with_queries(params, |planner| {
-        watch_target(planner, &scope, target.item.id, target.views());
+        watch_target(planner, &scope, target.written());
         let mut hir = table_hir(scx, &target)?;
         let mut all = scope.clone();
         let mut conditions = vec![];
@@ -893,7 +921,9 @@ pub(super) fn table_hir(scx: &StatementContext<'_>, target: &Target<'_>) -> Resu
     }
     // The triggers of a view get the old rows, so its owner has to be allowed to read its inputs.
     if matches!(target.item.kind, ItemKind::View(_)) {
-        scx.needs.borrow_mut().read(target.item.id);
+        scx.needs
+            .borrow_mut()
+            .read_columns(target.item.id, &Columns::ANY);
     }
     Ok(match &target.shown {
         Some(view) if !view.conditions.is_empty() => {

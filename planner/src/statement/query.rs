@@ -23,6 +23,7 @@ use crate::query::{self, QueryContext, QueryParts, relation_hir, root_in_order};
 use crate::scope::Scope;
 use crate::session::SessionView;
 use crate::statement;
+use crate::statement::rights::Columns;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use catalog::ItemKind;
@@ -274,7 +275,7 @@ fn subscribed(
             let name = Name::new(name)?;
             let relation = session.resolve(&name)?;
             let desc = relation.desc().map_err(|e| e.at(name.position))?;
-            note_read(planner, relation.id());
+            note_read(planner, relation.id(), &Columns::All);
             let (rows, _) = visible_rows(planner, &relation, relation_hir(&relation, "")?)?;
             (rows, desc, vec![])
         }

@@ -9,10 +9,12 @@
 //! checked, only at run time: the sequences that a statement names in its rows, and the CLUSTER
 //! that computes its answer.
 
+mod columns;
 mod needs;
 mod new_plans;
 mod policies;
 
+pub(crate) use columns::Columns;
 pub use needs::Needs;
 pub use policies::AppliedPolicies;
 
@@ -175,7 +177,7 @@ impl<'a> Authorizer<'a> {
     /// 42501 unless the role has one of these privileges on a relation or a sequence. One that does
     /// not exist needs none.
     pub fn check_any(&self, id: GlobalId, enough: Privileges) -> Result<(), SqlError> {
-        check_held(self.catalog, &self.rights, id, enough)
+        check_held(self.catalog, &self.rights, id, enough, &Columns::Relation)
     }
 
     /// # Errors
@@ -189,15 +191,19 @@ impl<'a> Authorizer<'a> {
     /// # Errors
     /// Also those of [`Authorizer::policies`].
     pub fn authorize(&self, needs: &Needs) -> Result<AppliedPolicies, SqlError> {
-        let check = |needs: &Needs| needs.iter().try_for_each(|need| self.check_need(need));
+        let check = |needs: &Needs| {
+            let mut all = needs.with_columns();
+            all.try_for_each(|(need, columns)| self.check_need(need, columns))
+        };
         check(needs)?;
         let (policies, of_conditions) = self.policies_with_needs(needs)?;
         check(&of_conditions)?;
         Ok(policies)
     }
 
-    fn check_need(&self, need: &Need) -> Result<(), SqlError> {
+    fn check_need(&self, need: &Need, columns: &Columns) -> Result<(), SqlError> {
         let catalog = self.catalog;
+        let check = |rights| check_held(catalog, rights, need.relation, need.enough, columns);
         if need.enough == Privileges::USAGE {
             return self.check_schema_of(need.relation);
         }
@@ -212,10 +218,10 @@ impl<'a> Authorizer<'a> {
         match need.by {
             _ if need.is_bypass() => Ok(()),
             Holder::Session if self.rights.is_superuser => Ok(()),
-            Holder::Invoker => self.check_any(need.relation, need.enough),
+            Holder::Invoker => check(&self.rights),
             Holder::Session => {
                 self.check_schema_of(need.relation)?;
-                self.check_any(need.relation, need.enough)
+                check(&self.rights)
             }
             // A maintained view's rows already exist, like a table's.
             Holder::View {
@@ -224,12 +230,7 @@ impl<'a> Authorizer<'a> {
             } if self.rights.is_superuser => Ok(()),
             Holder::View { .. } => {
                 let owner = need.by.role(catalog, self.role.id);
-                check_held(
-                    catalog,
-                    &catalog.rights_of(owner),
-                    need.relation,
-                    need.enough,
-                )
+                check(&catalog.rights_of(owner))
             }
         }
     }
@@ -289,7 +290,13 @@ impl<'a> Authorizer<'a> {
         keys: impl Iterator<Item = &'k ForeignKey>,
     ) -> Result<(), SqlError> {
         let mut others = keys.filter(|key| key.references != table);
-        others.try_for_each(|key| self.check_any(key.references, Privileges::REFERENCES))
+        others.try_for_each(|key| {
+            let (enough, columns) = (
+                Privileges::REFERENCES,
+                Columns::of(key.referenced.iter().copied()),
+            );
+            check_held(self.catalog, &self.rights, key.references, enough, &columns)
+        })
     }
 
     fn check_alter(&self, alter: &AlterPlan) -> Result<(), SqlError> {
@@ -752,6 +759,7 @@ fn check_held(
     rights: &Rights,
     id: GlobalId,
     enough: Privileges,
+    columns: &Columns,
 ) -> Result<(), SqlError> {
     let on = Subject::Item(id);
     match builtin::by_id(id) {
@@ -760,7 +768,9 @@ fn check_held(
             let kind = if system.kind == 'v' { "view" } else { "table" };
             Err(denied(&format!("{kind} {}", system.name)))
         }
-        None if catalog.item(id).is_some() && !catalog.permits_any(rights, &on, enough) => {
+        None if catalog.item(id).is_some()
+            && !columns.are_permitted(catalog, rights, id, enough) =>
+        {
             Err(denied(&name_of(catalog, &on)))
         }
         Some(_) | None => Ok(()),

@@ -212,6 +212,7 @@ pub fn apply(expr: HirScalar, from: &SqlType, to: &SqlType) -> Result<HirScalar,
         (T::Array(a), T::Array(b)) if is_string(a) && **b == T::Name => "fit_typmod".to_owned(),
         (T::Array(a), T::Array(b)) if is_string(a) && is_string(b) => "relabel".to_owned(),
         (T::Array(a), T::Array(b)) if is_oid_like(a) && is_oid_like(b) => "relabel".to_owned(),
+        (T::Array(a), T::Array(b)) if has_fields_of(a, b) => "relabel".to_owned(),
         (T::Array(a), T::Array(b)) => {
             if let Some(cast) = cast_of_elements(a, b)? {
                 let cast = HirScalar::literal(Datum::String(cast), T::Text);
@@ -263,11 +264,16 @@ fn cast_takes_length(from: &SqlType, to: &SqlType) -> bool {
     )
 }
 
+/// Whether a record already is a value of the composite type.
+fn has_fields_of(record: &SqlType, to: &SqlType) -> bool {
+    matches!((record, to), (SqlType::Record(types), SqlType::Composite(of)) if *types == of.types)
+}
+
 /// The function that casts the elements of an array, if it is one alone. Texts are read all at
-/// once, and names of the catalog, too.
+/// once, and so are records and names of the catalog.
 fn cast_of_elements(from: &SqlType, to: &SqlType) -> Result<Option<&'static str>, SqlError> {
     let is_name = RegKind::of(from).is_some() || RegKind::of(to).is_some();
-    if is_string(from) || is_name {
+    if is_string(from) || is_name || matches!(to, SqlType::Composite(_)) {
         return Ok(None);
     }
     Ok(match apply(HirScalar::column(0), from, to)? {

@@ -26,7 +26,7 @@ pub use function::{
     CreateFunction, FunctionChange, FunctionName, FunctionOption, FunctionParameter,
     FunctionStatement, FunctionType, RoutineKeyword, SettingSource,
 };
-pub use grant::{GrantStatement, GrantTerms, GrantedOn};
+pub use grant::{GrantStatement, GrantTerms, GrantedOn, NamedPrivilege};
 pub use login::{LoginStatement, RuleMethod, ValidFor};
 pub use policy::{PolicyAction, PolicyClauses, PolicyStatement};
 use repr::Timestamp;

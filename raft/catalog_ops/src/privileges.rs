@@ -70,6 +70,11 @@ pub fn set_default_grants(
 
 /// The privileges of an object's old owner go to the new one.
 pub fn change_owner(catalog: &mut Catalog, on: Subject, old: RoleId, new: RoleId) {
+    if let Subject::Item(id) = on {
+        for column in Vec::from_iter(catalog.grants.columns_of(id)) {
+            change_owner(catalog, column, old, new);
+        }
+    }
     if old != new && catalog.grants.get(&on).is_some() {
         Arc::make_mut(&mut catalog.grants).change_owner(&on, old, new);
     }

@@ -1,4 +1,4 @@
-//! Checks the rows of a write against the table's policies.
+//! Checks the rows of a write against the table's policies, and the check options of its views.
 //!
 //! A condition may have subqueries, so the rows are collected and checked by one query. It sees the
 //! tables as they were before the statement, and its reads are conditions of the commit like any
@@ -40,7 +40,7 @@ impl<'a> PendingChecks<'a> {
     }
 
     /// # Errors
-    /// 42501 if one of the rows violates a policy.
+    /// 42501 if one of the rows violates a policy, 44000 for a check option.
     pub async fn run(
         &mut self,
         attempt: &mut Attempt<'_>,

@@ -204,6 +204,7 @@ impl LivePlan {
                 attempt.context,
                 attempt.txn,
                 plan.mir.depends_on(),
+                &prepared.needs,
                 point,
             )?
             .into(),

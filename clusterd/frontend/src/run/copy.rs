@@ -30,6 +30,7 @@ use optimizer::optimize::calls_routine;
 use plan::scalar::catalog_fns::has_names;
 use planner::plans::{CopyFormat, CopyFromPlan, CopyOptions, CopyToPlan, CopyToSource, QueryPlan};
 use planner::routine::trigger::TableTriggers;
+use planner::statement::rights::Needs;
 use planner::statement::{RowRules, SequenceCalls};
 use protocol::monitoring::CopyCommand;
 use repr::error::Result;
@@ -271,6 +272,7 @@ async fn insert_copied(attempt: &mut Attempt<'_>, copy: CopyIn) -> Result<u64> {
 pub(crate) async fn copy_to(
     attempt: &mut Attempt<'_>,
     plan: &CopyToPlan,
+    needs: &Needs,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
@@ -283,7 +285,7 @@ pub(crate) async fn copy_to(
     let (desc, source) = match &plan.source {
         CopyToSource::Subscribe(subscribe) => {
             let subscription =
-                executor::subscribe::subscribe(attempt, subscribe, params, point).await?;
+                executor::subscribe::subscribe(attempt, subscribe, needs, params, point).await?;
             (
                 Arc::clone(&subscription.desc),
                 CopyRows::Subscribe(Box::new(subscription)),

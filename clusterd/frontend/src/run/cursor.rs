@@ -4,6 +4,7 @@ use executor::prepare::{block_in_place_if, compile_part};
 use executor::query::select_set;
 use introspection::latest_names;
 use planner::plans::{DeclarePlan, DeclareSource, FetchPlan, QueryPlan};
+use planner::statement::rights::Needs;
 use repr::error::Result;
 use repr::{Row, SqlError, SqlState};
 use session::Attempt;
@@ -21,6 +22,7 @@ use std::time::Duration;
 pub(crate) async fn declare(
     attempt: &mut Attempt<'_>,
     declare: &DeclarePlan,
+    needs: &Needs,
     text: &Arc<str>,
     params: &Params,
     point: &ReadPoint,
@@ -51,7 +53,7 @@ pub(crate) async fn declare(
         DeclareSource::Select(select) => select.mir.depends_on(),
         DeclareSource::Subscribe(subscribe) => subscribe.mir.depends_on(),
     };
-    let admission = rights::admission(attempt.context, attempt.txn, reads, point)?;
+    let admission = rights::admission(attempt.context, attempt.txn, reads, needs, point)?;
     let source = match &declare.source {
         DeclareSource::Select(select) => {
             let plan = planner::Plan::Query(QueryPlan::Select((**select).clone()));
@@ -80,7 +82,7 @@ pub(crate) async fn declare(
         }
         DeclareSource::Subscribe(subscribe) => {
             let subscription =
-                executor::subscribe::subscribe(attempt, subscribe, params, point).await?;
+                executor::subscribe::subscribe(attempt, subscribe, needs, params, point).await?;
             Source::Subscribe(Box::new(subscription))
         }
     };

@@ -166,8 +166,7 @@ pub(super) async fn execute(
                 Box::pin(write::run_write(attempt, authorized, params, &point)).await?
             }
             Compiled::Plan(plan) => {
-                let text = &current.source.text;
-                let output = Box::pin(run_plan(attempt, plan, text, params, &point)).await?;
+                let output = Box::pin(run_plan(attempt, plan, &current, params, &point)).await?;
                 settle_references(attempt, &point).await?;
                 output
             }
@@ -245,21 +244,24 @@ fn has_missed_holder(attempt: &Attempt<'_>, point: &ReadPoint) -> bool {
 async fn run_plan(
     attempt: &mut Attempt<'_>,
     plan: &Arc<Plan>,
-    text: &Arc<str>,
+    prepared: &Prepared,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
+    let (text, needs) = (&prepared.source.text, &prepared.needs);
     match &**plan {
         Plan::Query(query) => match query {
             QueryPlan::Subscribe(subscribe) => Ok(Output::Subscribe(Box::new(
-                executor::subscribe::subscribe(attempt, subscribe, params, point).await?,
+                executor::subscribe::subscribe(attempt, subscribe, needs, params, point).await?,
             ))),
-            QueryPlan::CopyTo(copy) => Ok(copy::copy_to(attempt, copy, params, point).await?),
+            QueryPlan::CopyTo(copy) => {
+                Ok(copy::copy_to(attempt, copy, needs, params, point).await?)
+            }
             QueryPlan::Explain(explain) => {
                 Ok(explain::explain(attempt, explain, params, point).await?)
             }
             QueryPlan::Declare(declare) => {
-                Ok(cursor::declare(attempt, declare, text, params, point).await?)
+                Ok(cursor::declare(attempt, declare, needs, text, params, point).await?)
             }
             QueryPlan::Select(_) => Err(SqlError::internal("a query was not compiled").into()),
         },

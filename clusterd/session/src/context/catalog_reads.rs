@@ -171,7 +171,7 @@ impl CatalogFns for TrackedCatalogFunctions {
 
     fn has_privilege(
         &self,
-        of: PrivilegeOf,
+        of: PrivilegeOf<'_>,
         role: Option<Datum<'_>>,
         object: Datum<'_>,
         wanted: &str,

@@ -2,9 +2,9 @@
 
 use super::CatalogFunctions;
 use crate::environment::database_oid;
-use catalog::Subject;
 use catalog::access::DATABASE_OWNER;
 use catalog::grants::{Grant, Privileges, Rights};
+use catalog::{Catalog, Subject};
 use plan::scalar::catalog_fns::{CatalogFns, PrivilegeOf, RegKind};
 use planner::builtin::{BuiltinRelation, by_id};
 use repr::{Datum, GlobalId, RoleId, SchemaId, SqlError, SqlState};
@@ -15,7 +15,7 @@ type PrivilegeRequest = (Privileges, bool);
 /// As [`CatalogFns::has_privilege`].
 pub(super) fn held(
     functions: &CatalogFunctions,
-    of: PrivilegeOf,
+    of: PrivilegeOf<'_>,
     role: Option<Datum<'_>>,
     object: Datum<'_>,
     wanted: &str,
@@ -38,7 +38,14 @@ pub(super) fn held(
         return Ok(Some(catalog.rights_of(role).is_superuser));
     }
     let on = match (of, object) {
-        (PrivilegeOf::Relation | PrivilegeOf::Sequence, object) => {
+        (PrivilegeOf::Column(column), object) => {
+            let relation = GlobalId(id(functions, RegKind::Class, object)?.into());
+            match column_of(catalog, relation, column)? {
+                Some(on) => on,
+                None => return Ok(None),
+            }
+        }
+        (PrivilegeOf::Relation | PrivilegeOf::AnyColumn | PrivilegeOf::Sequence, object) => {
             Subject::Item(GlobalId(id(functions, RegKind::Class, object)?.into()))
         }
         (PrivilegeOf::Schema, object) => {
@@ -79,6 +86,7 @@ pub(super) fn held(
     };
     let all = match of {
         PrivilegeOf::Relation => Privileges::OF_RELATIONS,
+        PrivilegeOf::Column(_) | PrivilegeOf::AnyColumn => Privileges::OF_COLUMNS,
         PrivilegeOf::Sequence => Privileges::OF_SEQUENCES,
         PrivilegeOf::Schema | PrivilegeOf::Cluster => Privileges::OF_SCHEMAS,
         PrivilegeOf::Type => Privileges::USAGE,
@@ -94,19 +102,64 @@ pub(super) fn held(
             rights.is_superuser || wanted.any(|(one, option)| !option && given.contains(*one))
         }));
     }
-    let passes_on = |one: Privileges| {
-        let grants = catalog.grants_on(&on);
-        let own = |grant: &&Grant| grant.to.is_some_and(|to| rights.roles.contains(&to));
-        catalog.owns(&rights, &on) || grants.iter().filter(own).any(|g| g.grantable.contains(one))
+    let is_held = |on: Subject| {
+        let passes_on = |one: Privileges| {
+            let grants = catalog.grants_covering(&on);
+            let own = |grant: &&Grant| grant.to.is_some_and(|to| rights.roles.contains(&to));
+            catalog.owns(&rights, &on)
+                || grants.iter().filter(own).any(|g| g.grantable.contains(one))
+        };
+        wanted.iter().any(|(one, option)| {
+            if *option {
+                passes_on(*one)
+            } else {
+                catalog.permits(&rights, &on, *one)
+            }
+        })
     };
-    let mut wanted = wanted.into_iter();
-    Ok(Some(wanted.any(|(one, option)| {
-        if option {
-            passes_on(one)
-        } else {
-            catalog.permits(&rights, &on, one)
+    Ok(Some(
+        is_held(on)
+            || match (of, on) {
+                (PrivilegeOf::AnyColumn, Subject::Item(id)) => {
+                    catalog.grants.columns_of(id).any(is_held)
+                }
+                (_, _) => false,
+            },
+    ))
+}
+
+/// A column by its name or number; `None` if no column has the number. System columns, and the
+/// columns of system relations, have the privileges of their relation.
+fn column_of(
+    catalog: &Catalog,
+    of: GlobalId,
+    column: Datum<'_>,
+) -> Result<Option<Subject>, SqlError> {
+    let Some((item, columns)) = catalog
+        .item(of)
+        .and_then(|item| Some((item, item.columns()?)))
+    else {
+        return Ok(Some(Subject::Item(of)));
+    };
+    let column = match column {
+        Datum::Int16(..0)
+        | Datum::String("ctid" | "xmin" | "xmax" | "cmin" | "cmax" | "tableoid") => {
+            return Ok(Some(Subject::Item(of)));
         }
-    })))
+        Datum::Int16(number) => (number as u32).wrapping_sub(1),
+        name => {
+            let name = name.unwrap_str();
+            let found = columns.iter().position(|column| column.name == name);
+            found.ok_or_else(|| {
+                let message = format!(
+                    "column \"{name}\" of relation \"{}\" does not exist",
+                    item.name
+                );
+                SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+            })? as u32
+        }
+    };
+    Ok(Some(Subject::Column { of, column }).filter(|on| catalog.has(on)))
 }
 
 /// The privileges of PUBLIC on a built-in object; `None` if there is no such object.

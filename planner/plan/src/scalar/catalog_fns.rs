@@ -46,10 +46,13 @@ impl RegKind {
 
 /// Objects on which roles have privileges, as functions like `has_table_privilege` name them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PrivilegeOf {
+pub enum PrivilegeOf<'a> {
     /// A setting.
     Parameter,
     Relation,
+    /// The column of a relation that has this name or number.
+    Column(Datum<'a>),
+    AnyColumn,
     Sequence,
     Schema,
     Database,
@@ -124,7 +127,7 @@ pub trait CatalogFns: fmt::Debug + Send + Sync {
     /// If a name or privilege does not exist.
     fn has_privilege(
         &self,
-        of: PrivilegeOf,
+        of: PrivilegeOf<'_>,
         role: Option<Datum<'_>>,
         object: Datum<'_>,
         wanted: &str,
@@ -590,12 +593,12 @@ pub(super) static TABLE: &[FuncDef] = &[
     .nullable()
     .reading_catalog()
     .since(Level(1)),
-    // Columns have the privileges of their table.
+    privilege_on!("any_column_privilege", PrivilegeOf::AnyColumn).since(Level(4)),
     FuncDef::fallible("column_privilege", |ctx, _, a, _| {
-        let [role @ .., table, _, wanted] = a else {
+        let [role @ .., table, column, wanted] = a else {
             return Ok(Datum::Null);
         };
-        let (of, role) = (PrivilegeOf::Relation, role.first().copied());
+        let (of, role) = (PrivilegeOf::Column(*column), role.first().copied());
         privilege(ctx, of, role, *table, wanted.unwrap_str())
     })
     .nullable()
@@ -644,7 +647,7 @@ pub(super) static TABLE: &[FuncDef] = &[
 
 fn privilege<'a>(
     ctx: &EvalCtx,
-    of: PrivilegeOf,
+    of: PrivilegeOf<'_>,
     role: Option<Datum<'a>>,
     object: Datum<'a>,
     wanted: &str,

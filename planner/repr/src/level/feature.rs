@@ -225,5 +225,9 @@ features! {
         QuietLanes,
         /// Procedures, triggers, and functions that are not one query in SQL.
         Routines,
+        /// Privileges on single columns.
+        ColumnPrivileges,
+        /// Views WITH CHECK OPTION.
+        CheckOptions,
     }
 }

@@ -10,10 +10,11 @@ use crate::statement::ddl::comment;
 use crate::statement::ddl::types::named_type;
 use crate::statement::rights::name_of;
 use catalog::grants::{DefaultsFor, DefaultsOf, Grant, Privileges, add, usual_for_new};
-use catalog::{Item, Subject};
-use repr::{Notice, RoleId, SqlError, SqlState};
+use catalog::{Catalog, Item, Subject};
+use repr::{Feature, Notice, RoleId, SqlError, SqlState};
+use std::collections::BTreeMap;
 use syntax::ast::sql::{Ident, ObjectName};
-use syntax::ast::{GrantStatement, GrantTerms, GrantedOn, ObjectKind, TypeKeyword};
+use syntax::ast::{GrantStatement, GrantTerms, GrantedOn, NamedPrivilege, ObjectKind, TypeKeyword};
 use syntax::error::unsupported_feature;
 use syntax::name::Name;
 use syntax::parse::fold;
@@ -30,8 +31,25 @@ impl Object {
         let (kind, name) = full.rsplit_once(' ').unwrap_or(("", &full));
         Object {
             kind: kind.to_owned(),
-            name: name.to_owned(),
+            name: format!("\"{name}\""),
             full,
+        }
+    }
+
+    /// The names of one of this relation's columns.
+    fn column(&self, catalog: &Catalog, on: Subject) -> Object {
+        let column = match on {
+            Subject::Column { of, column } => catalog
+                .item(of)
+                .and_then(|item| item.columns()?.get(column as usize)),
+            _ => None,
+        };
+        let column = column.map_or("?", |column| &column.name);
+        let name = format!("column \"{column}\" of relation {}", self.name);
+        Object {
+            full: name.clone(),
+            kind: "column".to_owned(),
+            name,
         }
     }
 }
@@ -62,7 +80,8 @@ pub(super) fn grant_statement(
 /// Materialize's Terraform provider knows CONNECT as USAGE on a database.
 fn usage_as_connect(terms: &GrantTerms) -> GrantTerms {
     let mut terms = terms.clone();
-    for name in terms.privileges.iter_mut().filter(|name| *name == "USAGE") {
+    let names = terms.privileges.iter_mut().flat_map(|of| &mut of.name);
+    for name in names.filter(|name| *name == "USAGE") {
         "CONNECT".clone_into(name);
     }
     terms
@@ -97,37 +116,110 @@ fn grant_on_objects(
     let roles = receivers(session, terms)?;
     for on in granted_objects(session, on)? {
         let what = Object::of(name_of(catalog, &on));
-        let all = catalog.privileges_on(&on);
-        let wanted = wanted(terms, all, &what.kind)?;
-        let mut grants = catalog.grants_on(&on);
-        let (by, may) = grantor(session, on, &grants, all)?;
-        let given = wanted.both(may);
-        let Object { full, name, .. } = &what;
-        let rights = catalog.rights_of(session.role()?.id);
-        if given.is_empty() && !catalog.permits_any(&rights, &on, all) {
-            let message = format!("permission denied for {full}");
-            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        let whole = terms.privileges.iter().filter(|of| of.columns.is_empty());
+        let whole = wanted(whole, catalog.privileges_on(&on), &what.kind)?;
+        if !whole.is_empty() {
+            grant_on(session, terms, &roles, (on, &what), whole, &mut plan)?;
         }
-        if given.is_empty() || given != wanted && !terms.privileges.is_empty() {
-            let (code, done) = if terms.revokes {
-                (SqlState::PRIVILEGE_NOT_REVOKED, "revoked")
-            } else {
-                (SqlState::PRIVILEGE_NOT_GRANTED, "granted")
-            };
-            let some = if given.is_empty() { "no" } else { "not all" };
-            let message = format!("{some} privileges were {done} for \"{name}\"");
-            plan.notices.push(Notice::warning(code, message));
+        for (column, wanted) in wanted_on_columns(catalog, terms, on, whole)? {
+            let what = what.column(catalog, column);
+            grant_on(session, terms, &roles, (column, &what), wanted, &mut plan)?;
         }
-        if given.is_empty() {
-            continue;
-        }
-        change(&mut grants, terms, &roles, by, given);
-        if terms.revokes {
-            settle(&mut grants, catalog.owner_of(&on), terms.cascade)?;
-        }
-        plan.grants.push((on, grants));
     }
     Ok(plan)
+}
+
+/// The privileges that a statement changes on each column of an object. REVOKE also takes the
+/// privileges of the `whole` relation from its columns.
+fn wanted_on_columns(
+    catalog: &Catalog,
+    terms: &GrantTerms,
+    on: Subject,
+    whole: Privileges,
+) -> Result<BTreeMap<Subject, Privileges>, SqlError> {
+    let item = match on {
+        Subject::Item(id) => catalog.item(id).filter(|item| item.columns().is_some()),
+        _ => None,
+    };
+    let mut found = BTreeMap::new();
+    let revoked = whole.both(Privileges::OF_COLUMNS);
+    if let Some(item) = item.filter(|_| terms.revokes && !revoked.is_empty()) {
+        found.extend(catalog.grants.columns_of(item.id).map(|on| (on, revoked)));
+    }
+    for named in terms.privileges.iter().filter(|of| !of.columns.is_empty()) {
+        let Some(item) = item else {
+            let message = "column privileges are only valid for relations";
+            return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
+        };
+        if !catalog.level.has(Feature::ColumnPrivileges) {
+            return Err(SqlError::needs_upgrade("a privilege on columns"));
+        }
+        let privileges = wanted([named], Privileges::OF_COLUMNS, "column")?;
+        for name in named.columns.iter().map(fold) {
+            let mut columns = item.columns().unwrap_or_default().iter();
+            let Some(column) = columns.position(|of| of.name == name && !of.is_dropped()) else {
+                let message = format!(
+                    "column \"{name}\" of relation \"{}\" does not exist",
+                    item.name
+                );
+                return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
+            };
+            let on = Subject::Column {
+                of: item.id,
+                column: column as u32,
+            };
+            let all = found.entry(on).or_insert(Privileges::NONE);
+            *all = all.and(privileges);
+        }
+    }
+    Ok(found)
+}
+
+/// Adds the new grants of one object or column to the plan.
+fn grant_on(
+    session: &SessionView<'_>,
+    terms: &GrantTerms,
+    roles: &[Option<RoleId>],
+    (on, Object { full, name, .. }): (Subject, &Object),
+    wanted: Privileges,
+    plan: &mut RolePlan,
+) -> Result<(), SqlError> {
+    let catalog = session.catalog;
+    let (all, mut grants) = (catalog.privileges_on(&on), catalog.grants_on(&on));
+    let covering = catalog.grants_covering(&on);
+    let (by, may) = grantor(session, on, &covering, all)?;
+    let given = wanted.both(may);
+    let rights = catalog.rights_of(session.role()?.id);
+    if given.is_empty() && !catalog.permits_any(&rights, &on, all) {
+        let message = format!("permission denied for {full}");
+        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+    }
+    let is_all = terms.privileges.iter().all(|of| of.name.is_none());
+    if given.is_empty() || given != wanted && !is_all {
+        let (code, done) = if terms.revokes {
+            (SqlState::PRIVILEGE_NOT_REVOKED, "revoked")
+        } else {
+            (SqlState::PRIVILEGE_NOT_GRANTED, "granted")
+        };
+        let some = if given.is_empty() { "no" } else { "not all" };
+        let message = format!("{some} privileges were {done} for {name}");
+        plan.notices.push(Notice::warning(code, message));
+    }
+    if given.is_empty() {
+        return Ok(());
+    }
+    let of_relation = &covering[grants.len()..];
+    change(&mut grants, terms, roles, by, given);
+    if terms.revokes {
+        settle(
+            &mut grants,
+            of_relation,
+            catalog.owner_of(&on),
+            terms.cascade,
+        )?;
+    }
+    plan.grants.push((on, grants));
+    Ok(())
 }
 
 /// The grantor, and the privileges that it can grant. Members of the owning role act as the owner.
@@ -269,6 +361,10 @@ fn default_privileges(
         let message = "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS";
         return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
     }
+    if terms.privileges.iter().any(|of| !of.columns.is_empty()) {
+        let message = "default privileges cannot be set for columns";
+        return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
+    }
     let mut places = vec![];
     for name in schemas {
         let name = Name::new(name)?;
@@ -284,7 +380,7 @@ fn default_privileges(
         session.guard()?.check_member(creator)?;
         let usual = usual_for_new(kind, creator);
         let all = usual.first().map_or(Privileges::NONE, |own| own.privileges);
-        let wanted = wanted(terms, all, kind.name())?;
+        let wanted = wanted(&terms.privileges, all, kind.name())?;
         for schema in &places {
             let of = DefaultsOf {
                 creator,
@@ -309,12 +405,16 @@ fn default_privileges(
 }
 
 /// The privileges that are named, out of all that there are on such an object.
-fn wanted(terms: &GrantTerms, all: Privileges, kind: &str) -> Result<Privileges, SqlError> {
-    if terms.privileges.is_empty() {
-        return Ok(all);
-    }
+fn wanted<'t>(
+    named: impl IntoIterator<Item = &'t NamedPrivilege>,
+    all: Privileges,
+    kind: &str,
+) -> Result<Privileges, SqlError> {
     let mut wanted = Privileges::NONE;
-    for name in &terms.privileges {
+    for named in named {
+        let Some(name) = &named.name else {
+            return Ok(all);
+        };
         let Some(privilege) = Privileges::named(name) else {
             let message = format!("unrecognized privilege type \"{}\"", name.to_lowercase());
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
@@ -371,17 +471,24 @@ fn revoke(grants: &mut [Grant], (to, by): GranteeAndGrantor, taken: Privileges, 
     }
 }
 
-/// Takes away what was passed on by roles that may no longer do so.
+/// Takes away what was passed on by roles that may no longer do so. For a column, the grants
+/// `of_relation` give that right, too.
 ///
 /// # Errors
 /// 2BP01 if there is such a privilege, without CASCADE.
-fn settle(grants: &mut Vec<Grant>, owner: Option<RoleId>, cascade: bool) -> Result<(), SqlError> {
+fn settle(
+    grants: &mut Vec<Grant>,
+    of_relation: &[Grant],
+    owner: Option<RoleId>,
+    cascade: bool,
+) -> Result<(), SqlError> {
     let stale = |grants: &[Grant]| {
         grants.iter().enumerate().find_map(|(at, grant)| {
             let lost = if Some(grant.by) == owner {
                 Privileges::NONE
             } else {
-                grant.privileges.without(can_give(grants, grant.by))
+                let may = can_give(grants, grant.by).and(can_give(of_relation, grant.by));
+                grant.privileges.without(may)
             };
             (!lost.is_empty()).then_some((at, lost))
         })

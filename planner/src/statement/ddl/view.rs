@@ -13,6 +13,7 @@ use crate::statement::ddl::table::check_free;
 use crate::statement::ddl::temporary::{are_temporary, schema_of_new};
 use crate::statement::definition::stored::plan_query;
 use crate::statement::definition::time_columns::time_columns;
+use crate::statement::rights::Needs;
 use crate::types::coerce::LiteralRewrite;
 use catalog::{Column, Item, ItemKind, MaterializedView, Plan as StoredPlan, View};
 use plan::scalar::Unmaterializable;
@@ -118,13 +119,11 @@ pub(crate) fn create_view(
         check_replacement(old, &columns)?;
         if !readers.is_empty() {
             check_materializable(scx.session, &mir)?;
-            scx.needs.borrow_mut().extend(&planner.take_needs());
+            let (mut needs, named) = (scx.needs.borrow_mut(), planner.take_needs());
+            needs.extend(&named);
             // Dataflows begin to read the new inputs at once.
-            for input in &depends_on {
-                scx.needs
-                    .borrow_mut()
-                    .read_by(scx.session.catalog, old, *input);
-            }
+            let inputs = Needs::of_inputs(&depends_on).with_columns_of(&named);
+            needs.extend(&inputs.of_view(scx.session.catalog, old));
         }
     }
     let kind = if create.materialized {

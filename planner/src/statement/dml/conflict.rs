@@ -11,13 +11,14 @@ use crate::lower::lower_scalar;
 use crate::plans::{ConflictPlan, ConflictUpdate};
 use crate::query::from::check_duplicates;
 use crate::query::function::sequence_fn::reset_sequence_use;
-use crate::query::needs::note_target_read;
+use crate::query::needs::{note_target_read, watch_alias};
 use crate::query::{self, QueryContext, desc_scope};
 use crate::scope::Scope;
 use crate::session::SessionView;
 use crate::statement::ddl::rules::{key_parts, predicate_of};
 use crate::statement::dml::{assigned_row, target_scope};
 use crate::statement::plan_stored_expr;
+use crate::statement::rights::Columns;
 use crate::statement::volatile_calls::lower_rows;
 use catalog::KeyConstraint;
 use plan::ScalarExpr;
@@ -39,15 +40,18 @@ pub(crate) fn on_conflict(
     inference: Option<&Inference>,
 ) -> Result<ConflictPlan, SqlError> {
     let has_target = on.conflict_target.is_some() || inference.is_some();
-    if has_target {
-        // The statement tells which values of this key are taken.
-        note_target_read(planner);
-    }
     let arbiters = match inference {
         Some(inference) => inferred(session, planner, target, scope, inference)?,
         None => arbiters(target, on.conflict_target.as_ref())?,
     };
     check_arbiters(target, &arbiters)?;
+    if has_target {
+        // The statement tells which values of these keys are taken.
+        let columns = arbiters
+            .iter()
+            .flat_map(|key| &target.table.keys[*key].columns);
+        note_target_read(planner, &Columns::of(columns.copied()));
+    }
     let update = match &on.action {
         OnConflictAction::DoNothing => None,
         OnConflictAction::DoUpdate(_) if !has_target => {
@@ -71,10 +75,15 @@ fn conflict_update(
     update: &DoUpdate,
 ) -> Result<ConflictUpdate, SqlError> {
     let arity = target.desc.arity();
-    let excluded = match target.shown {
+    let mut excluded = match target.shown {
         Some(_) => target_scope(session, target, Some("excluded".to_owned())),
         None => desc_scope(&target.desc, None, "excluded"),
     };
+    // The proposed row has defaults and the values of triggers, so reading it needs SELECT.
+    for (proposed, stored) in excluded.columns.iter_mut().zip(&scope.columns) {
+        proposed.origin = stored.origin;
+    }
+    watch_alias(planner, &excluded);
     check_duplicates(scope, &excluded)?;
     let both = scope.clone().concat(excluded);
     let number = 2 * arity;

@@ -17,6 +17,7 @@ use crate::statement::dml::{self, assigned_row, row_rules, table_hir, target_sco
 use crate::statement::volatile_calls::lower_rows;
 use crate::statement::{RandomDefault, StatementContext};
 use catalog::ItemKind;
+use catalog::grants::Privileges;
 use repr::error::Cause;
 use repr::{Datum, SqlError, SqlState, SqlType};
 use std::slice::from_ref;
@@ -46,7 +47,7 @@ pub(crate) fn merge(
     let own = target_scope(scx.session, &target, merge.alias.as_ref().map(fold));
     let arity = target.desc.arity();
     scx.with_queries(params, |planner| {
-        watch_target(planner, &own, target.item.id, vec![]);
+        watch_target(planner, &own, target.written());
         let (source, source_scope) = from_clause(planner, from_ref(&merge.source), &own)
             .map_err(|error| named_twice(error, merge))?;
         let scopes = scopes(own.clone(), source_scope);
@@ -162,7 +163,10 @@ fn merged_row(
         assigned: vec![],
     };
     match &clause.action {
-        MergeAction::DoNothing => Ok((plan(MergeKind::Nothing), None)),
+        MergeAction::DoNothing => {
+            target.note_write(planner, Privileges::SELECT, &[]);
+            Ok((plan(MergeKind::Nothing), None))
+        }
         MergeAction::Delete => Ok((plan(MergeKind::Delete), None)),
         MergeAction::Update(assignments) => {
             let (row, assigned) =
@@ -205,6 +209,7 @@ fn proposed_row(
         let extra = values.get(columns.len()).map_or(0, |e| position(e.span()));
         check_count(values.len(), columns.len(), named, extra)?;
     }
+    target.note_write(planner, Privileges::INSERT, &columns[..values.len()]);
     let mut given: Vec<Option<HirScalar>> = vec![None; target.desc.arity()];
     for (column, expr) in columns.iter().zip(values) {
         if !is_default(expr) && !dml::ignores(scx, target, *column)? {

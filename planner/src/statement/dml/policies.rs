@@ -8,11 +8,14 @@
 //! | ON CONFLICT DO UPDATE | | USING and WITH CHECK of UPDATE |
 //! | MERGE | | the conditions of the action |
 //!
+//! New rows must also satisfy the conditions of the views that have WITH CHECK OPTION.
+//!
 //! If the statement names a column of the table, the policies for SELECT apply as well. That is
 //! known only after all its expressions are planned, so the functions here are called last.
 
 use super::Target;
 use super::session_relations::{CHECKED_ROWS, TARGET_ROWS};
+use super::writable::ViewMapping;
 use crate::hir::{Hir, HirScalar};
 use crate::lower::lower;
 use crate::names::Relation;
@@ -33,6 +36,8 @@ pub(super) struct TargetPolicies<'a> {
     rows: Hir,
     scope: Scope,
     is_read: bool,
+    /// The conditions of WITH CHECK OPTION, each with its error.
+    of_views: Vec<(HirScalar, SqlError)>,
 }
 
 impl<'a> TargetPolicies<'a> {
@@ -44,7 +49,16 @@ impl<'a> TargetPolicies<'a> {
             .and_then(|id| catalog.item(*id))
             .map(|view| &**view);
         let (rows, scope) = stored_hir(&Relation::Item(item), schema_name(catalog, item))?;
+        let of_views = target
+            .shown
+            .as_ref()
+            .map(ViewMapping::checked)
+            .unwrap_or_default();
+        if let Some(shown) = target.shown.as_ref().filter(|_| !of_views.is_empty()) {
+            planner.add_needs(&shown.needs);
+        }
         Ok(TargetPolicies {
+            of_views,
             table: &item.name,
             policies: RelationPolicies::of(planner, item, view),
             rows,
@@ -87,18 +101,33 @@ impl<'a> TargetPolicies<'a> {
                 &self.with_select(Using(Update)),
                 "new",
             )?);
-            checks.extend(self.of_update()?);
+            checks.extend(self.of_updated_rows()?);
         }
+        checks.extend(self.of_views()?);
         Ok(checks)
     }
 
     pub fn of_update(&self) -> Result<Vec<PolicyCheck>, SqlError> {
+        Ok(self
+            .of_updated_rows()?
+            .into_iter()
+            .chain(self.of_views()?)
+            .collect())
+    }
+
+    fn of_updated_rows(&self) -> Result<Option<PolicyCheck>, SqlError> {
         self.check(
             CheckedRows::Updated,
             &self.with_select(WithCheck(Update)),
             "new",
         )
-        .map(Vec::from_iter)
+    }
+
+    fn of_views(&self) -> Result<Option<PolicyCheck>, SqlError> {
+        let (conditions, errors): (Vec<_>, _) = self.of_views.iter().cloned().unzip();
+        (!conditions.is_empty())
+            .then(|| row_check(CheckedRows::Stored, &self.scope, conditions, errors))
+            .transpose()
     }
 
     pub fn of_merge(&self, clauses: &[MergeClausePlan]) -> Result<Vec<PolicyCheck>, SqlError> {
@@ -152,38 +181,13 @@ impl<'a> TargetPolicies<'a> {
                 }
             }
         }
-        let first_violated = conditions.into_iter().enumerate().rfold(
-            HirScalar::null(SqlType::Int32),
-            |later, (index, condition)| HirScalar::If {
-                cond: Box::new(condition),
-                then: Box::new(later),
-                els: Box::new(HirScalar::literal(
-                    Datum::Int32(index as i32),
-                    SqlType::Int32,
-                )),
-            },
-        );
-        let checked = Hir::Get {
-            id: CHECKED_ROWS,
-            types: scope.types(),
-            keys: vec![],
-        };
-        let is_violated = HirScalar::call("is_not_null", vec![HirScalar::column(0)], SqlType::Bool);
-        let violations = checked
-            .map(vec![first_violated])
-            .project(vec![scope.columns.len()])
-            .filter(vec![is_violated]);
-        Ok(Some(PolicyCheck {
-            rows,
-            violations: lower(violations)?,
-            errors,
-        }))
+        row_check(rows, &scope, conditions, errors).map(Some)
     }
 
     fn violation(&self, rows: CheckedRows, adjective: &str, policy: Option<String>) -> SqlError {
         let policy = policy.map_or(String::new(), |name| format!(" \"{name}\""));
         let clause = match rows {
-            CheckedRows::Inserted | CheckedRows::Updated => "",
+            CheckedRows::Inserted | CheckedRows::Updated | CheckedRows::Stored => "",
             CheckedRows::BeforeUpdate | CheckedRows::Deleted => " (USING expression)",
         };
         let message = format!(
@@ -192,4 +196,39 @@ impl<'a> TargetPolicies<'a> {
         );
         SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
     }
+}
+
+/// The check that fails with the error of the first condition that a row does not satisfy.
+fn row_check(
+    rows: CheckedRows,
+    scope: &Scope,
+    conditions: Vec<HirScalar>,
+    errors: Vec<SqlError>,
+) -> Result<PolicyCheck, SqlError> {
+    let first_violated = conditions.into_iter().enumerate().rfold(
+        HirScalar::null(SqlType::Int32),
+        |later, (index, condition)| HirScalar::If {
+            cond: Box::new(condition),
+            then: Box::new(later),
+            els: Box::new(HirScalar::literal(
+                Datum::Int32(index as i32),
+                SqlType::Int32,
+            )),
+        },
+    );
+    let checked = Hir::Get {
+        id: CHECKED_ROWS,
+        types: scope.types(),
+        keys: vec![],
+    };
+    let is_violated = HirScalar::call("is_not_null", vec![HirScalar::column(0)], SqlType::Bool);
+    let violations = checked
+        .map(vec![first_violated])
+        .project(vec![scope.columns.len()])
+        .filter(vec![is_violated]);
+    Ok(PolicyCheck {
+        rows,
+        violations: lower(violations)?,
+        errors,
+    })
 }

@@ -15,6 +15,7 @@ use crate::scope::{RelationName, Scope};
 use crate::session::SessionView;
 use crate::statement::dml::{target_of, target_scope};
 use crate::statement::rights::Needs;
+use catalog::security::CheckOption;
 use catalog::{Catalog, Item, ItemKind, View};
 use repr::SqlType;
 use repr::{GlobalId, SqlError, SqlState};
@@ -38,8 +39,10 @@ pub(crate) struct ViewMapping {
     barriers: Vec<usize>,
     /// The privileges that the owners of the views need for the subqueries of the conditions.
     pub needs: Needs,
-    /// The view and those that it is made of.
-    pub views: Vec<GlobalId>,
+    /// The view and those that it is made of, each with the positions in the table of its columns.
+    pub views: Vec<(GlobalId, Vec<usize>)>,
+    /// For each condition, the name of its view, and whether new rows must satisfy it.
+    origins: Vec<(String, bool)>,
 }
 
 impl ViewMapping {
@@ -76,6 +79,20 @@ impl ViewMapping {
                     SqlType::Bool.nullable(true),
                 )),
             })
+    }
+
+    /// The conditions of WITH CHECK OPTION, from the innermost view on, each with its error.
+    pub fn checked(&self) -> Vec<(HirScalar, SqlError)> {
+        let all = self.conditions.iter().zip(&self.origins);
+        let checked = all.filter(|(_, (_, is_checked))| *is_checked);
+        let with_error = checked.map(|(condition, (view, _))| {
+            let message = format!("new row violates check option for view \"{view}\"");
+            (
+                condition.clone(),
+                SqlError::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message),
+            )
+        });
+        with_error.collect()
     }
 
     /// The scope of the table with the names that the view has.
@@ -178,7 +195,7 @@ pub(super) fn shown_table<'a>(
     let refused = |why: &str| {
         let message = format!("cannot {verb} view \"{}\"", item.name);
         SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-            .with_detail(format!("{why} are not automatically updatable."))
+            .with_detail(not_updatable(why))
     };
     let unsupported = |what: &str| {
         let message = format!("cannot {verb} view \"{}\"", item.name);
@@ -218,10 +235,12 @@ pub(super) fn shown_table<'a>(
         conditions: vec![],
         barriers: vec![],
         needs: Needs::default(),
-        views: vec![item.id],
+        views: vec![],
+        origins: vec![],
     };
     if let Some(below) = target.shown.take() {
-        shown.views.extend(below.views);
+        shown.views = below.views;
+        shown.origins = below.origins;
         shown.conditions.extend(below.conditions);
         shown.needs = below.needs;
         shown.barriers = below.barriers;
@@ -233,7 +252,16 @@ pub(super) fn shown_table<'a>(
             .needs
             .extend(&planner.take_needs().of_view(session.catalog, item));
     }
-    if session.catalog.security_of(item.id).is_barrier {
+    let security = session.catalog.security_of(item.id);
+    if security.check_option == Some(CheckOption::Cascaded) {
+        shown
+            .origins
+            .iter_mut()
+            .for_each(|(_, is_checked)| *is_checked = true);
+    }
+    let origin = (item.name.clone(), security.check_option.is_some());
+    shown.origins.resize(shown.conditions.len(), origin);
+    if security.is_barrier {
         shown.barriers.push(shown.conditions.len());
     }
     if select.projection.len() != view.columns.len() {
@@ -243,19 +271,7 @@ pub(super) fn shown_table<'a>(
         let (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) = item else {
             return Err(unsupported("with a row in their select list"));
         };
-        if let Expr::Function(function) = expr {
-            let name = function.name.to_string().to_lowercase();
-            match function.over {
-                Some(_) => return Err(refused("Views that return window functions")),
-                None if is_aggregate(&name) => {
-                    return Err(refused("Views that return aggregate functions"));
-                }
-                None if is_table_function(&name) => {
-                    return Err(refused("Views that return set-returning functions"));
-                }
-                None => {}
-            }
-        }
+        check_is_per_row(item).map_err(refused)?;
         let HirScalar::Column(ColumnRef { level: 0, index }) =
             query::scalar(&planner, expr, &scope, "SELECT")?.expr
         else {
@@ -266,8 +282,41 @@ pub(super) fn shown_table<'a>(
         }
         shown.columns.push((column.name.clone(), index));
     }
+    let positions = shown.columns.iter().map(|(_, column)| *column).collect();
+    shown.views.insert(0, (item.id, positions));
     target.shown = Some(shown);
     Ok(target)
+}
+
+/// The reason, if the form of a view's query rules out writes.
+pub(crate) fn why_not_updatable(view: &Item) -> Result<Option<String>, SqlError> {
+    let (query, _) = parse_query(view.query_sql().unwrap_or_default())?;
+    let why = plain(&query)
+        .and_then(|(select, _)| select.projection.iter().try_for_each(check_is_per_row));
+    Ok(why.err().map(not_updatable))
+}
+
+fn not_updatable(views: &str) -> String {
+    format!("{views} are not automatically updatable.")
+}
+
+/// Refuses an item of a select list that does not have one value for each row of the table.
+fn check_is_per_row(item: &SelectItem) -> Result<(), &'static str> {
+    let (SelectItem::UnnamedExpr(Expr::Function(function))
+    | SelectItem::ExprWithAlias {
+        expr: Expr::Function(function),
+        ..
+    }) = item
+    else {
+        return Ok(());
+    };
+    let name = function.name.to_string().to_lowercase();
+    match function.over {
+        Some(_) => Err("Views that return window functions"),
+        None if is_aggregate(&name) => Err("Views that return aggregate functions"),
+        None if is_table_function(&name) => Err("Views that return set-returning functions"),
+        None => Ok(()),
+    }
 }
 
 /// The parts of a view's query if it shows the rows of one relation as they are; otherwise the

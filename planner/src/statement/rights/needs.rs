@@ -3,11 +3,10 @@
 //! The list is made once for a statement, whatever wraps its queries (WITH, COPY, DECLARE, EXPLAIN,
 //! CREATE TABLE AS), in three steps:
 //!
-//! 1. While names are resolved, the planner notes each relation that a query names, and whether an
-//!    expression names a column of the table that is written. So it does not matter what lowering
-//!    and rewrites remove later.
-//! 2. [`Needs::add_plan`] adds what the plan writes and locks. Whatever else the plan reads needs
-//!    SELECT, also if nobody has noted it.
+//! 1. While names are resolved, the planner notes each relation that a query names, and the columns
+//!    that it reads and writes. So it does not matter what lowering and rewrites remove later.
+//! 2. [`Needs::add_plan`] adds what the plan reads, writes and locks. A relation that nobody has
+//!    noted needs the privilege on all of its columns.
 //! 3. [`Needs::add_inputs`] adds what the owners of views need for the inputs of their views.
 //!
 //! With `v` a view of `t` that belongs to ann, `UPDATE v SET a = a + 1` needs UPDATE and SELECT on
@@ -16,23 +15,25 @@
 //! The list is complete for its plan, so that it can be checked again against a later catalog in
 //! which the views have other definitions.
 
+use super::Columns;
 use crate::plans::{
     ControlPlan, CopyToSource, DdlPlan, DeclareSource, MergeKind, Plan, QueryPlan, RowUse,
     SelectPlan, WritePlan,
 };
 use crate::query::mentions::Mentions;
 use crate::statement::ddl::function::callers::view_mentions;
+use crate::statement::definition::stored::mentions_of_query;
 use crate::statement::{is_session_relation, plan_ordered_query};
 use catalog::grants::Privileges;
 use catalog::security::{PolicyClause, PolicyCommand};
 use catalog::{Catalog, Item, ItemKind};
 use plan::Mir;
 use repr::{GlobalId, RoleId, SqlError};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The privileges on relations that a statement needs.
 #[derive(Clone, Debug, Default)]
-pub struct Needs(BTreeSet<Need>);
+pub struct Needs(BTreeMap<Need, Columns>);
 
 /// A privilege on a relation. The needs of the session's role sort first, so that it learns nothing
 /// about the inputs of a view that it may not use.
@@ -108,6 +109,37 @@ impl Holder {
 }
 
 impl Need {
+    fn read(by: Holder, relation: GlobalId) -> Need {
+        Need {
+            by,
+            relation,
+            enough: Privileges::SELECT,
+            usage: AccessKind::Read,
+        }
+    }
+
+    /// The needs of a write that names its table through `views`: the session needs the privilege
+    /// on the first view, and the owner of each view on the relation below.
+    fn through(
+        catalog: &Catalog,
+        (table, views): (GlobalId, &[GlobalId]),
+        enough: Privileges,
+    ) -> Vec<Need> {
+        let need = |by, relation| Need {
+            by,
+            relation,
+            enough,
+            usage: AccessKind::Write,
+        };
+        let (mut by, mut needs) = (Holder::Session, vec![]);
+        for view in views.iter().filter_map(|id| catalog.item(*id)) {
+            needs.push(need(by, view.id));
+            by = Holder::of_inputs(catalog, view, None);
+        }
+        needs.push(need(by, table));
+        needs
+    }
+
     /// Whether it asks for no privilege, only that no policy applies.
     pub fn is_bypass(&self) -> bool {
         self.usage == AccessKind::Bypass
@@ -145,12 +177,19 @@ impl Needs {
         Ok(needs)
     }
 
+    /// SELECT on these relations, without the needs of the views among them.
+    pub(crate) fn of_inputs(relations: &BTreeSet<GlobalId>) -> Needs {
+        let mut needs = Needs::default();
+        relations.iter().for_each(|id| needs.read(*id));
+        needs
+    }
+
     /// The needs of the statement that would create this materialized view or index.
     pub(super) fn of_maintaining(item: &Item, catalog: &Catalog) -> Result<Needs, SqlError> {
         let mut needs = Needs::of_calls(item, catalog)?;
-        inputs_of(item, catalog)?
-            .into_iter()
-            .for_each(|id| needs.read(id));
+        for id in inputs_of(item, catalog)? {
+            needs.read_columns(id, &columns_read(item, id, catalog)?);
+        }
         needs.add_inputs(catalog)?;
         Ok(needs)
     }
@@ -159,7 +198,9 @@ impl Needs {
     fn of_calls(view: &Item, catalog: &Catalog) -> Result<Needs, SqlError> {
         let (mentions, mut needs) = (view_mentions(catalog, view)?, Needs::default());
         mentions.calls.iter().for_each(|call| needs.call(call.id));
-        mentions.inlined_relations().for_each(|id| needs.read(id));
+        for id in mentions.inlined_relations() {
+            needs.read_columns(id, &Columns::mentioned(&mentions, id));
+        }
         mentions.looked_up.iter().for_each(|id| needs.look_up(*id));
         Ok(needs)
     }
@@ -180,14 +221,34 @@ impl Needs {
             } else {
                 by
             };
-            needs.add(by, relation.id, Privileges::SELECT, AccessKind::Read);
+            needs.add(
+                Need::read(by, relation.id),
+                &Columns::mentioned(mentions, relation.id),
+            );
         }
         needs.add_inputs(catalog)?;
         Ok(needs)
     }
 
     pub(super) fn remove_all(&mut self, other: &Needs) {
-        self.0.retain(|need| !other.0.contains(need));
+        self.0
+            .retain(|need, own| !other.0.get(need).is_some_and(|all| all.contains(own)));
+    }
+
+    /// Asks only for the columns that `statement` asks for, where that has the same need.
+    #[must_use]
+    pub fn with_columns_of(mut self, statement: &Needs) -> Needs {
+        for (need, columns) in &mut self.0 {
+            let by_invoker = Need {
+                by: Holder::Invoker,
+                ..*need
+            };
+            let noted = statement.0.get(need).or(statement.0.get(&by_invoker));
+            if let (Holder::Session, Some(noted)) = (need.by, noted) {
+                columns.clone_from(noted);
+            }
+        }
+        self
     }
 
     pub fn is_empty(&self) -> bool {
@@ -199,56 +260,59 @@ impl Needs {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Need> {
+        self.0.keys()
+    }
+
+    pub(super) fn with_columns(&self) -> impl Iterator<Item = (&Need, &Columns)> {
         self.0.iter()
     }
 
     pub fn extend(&mut self, other: &Needs) {
-        self.0.extend(&other.0);
-    }
-
-    fn add(&mut self, by: Holder, relation: GlobalId, enough: Privileges, usage: AccessKind) {
-        if !is_session_relation(relation) {
-            self.0.insert(Need {
-                by,
-                relation,
-                enough,
-                usage,
-            });
+        for (need, columns) in &other.0 {
+            self.add(*need, columns);
         }
     }
 
-    pub fn read(&mut self, relation: GlobalId) {
-        self.add(
-            Holder::Session,
+    fn add(&mut self, need: Need, columns: &Columns) {
+        if !is_session_relation(need.relation) {
+            self.0.entry(need).or_insert(Columns::ANY).add(columns);
+        }
+    }
+
+    fn add_of_session(&mut self, relation: GlobalId, enough: Privileges, usage: AccessKind) {
+        let need = Need {
+            by: Holder::Session,
             relation,
-            Privileges::SELECT,
-            AccessKind::Read,
-        );
+            enough,
+            usage,
+        };
+        self.add(need, &Columns::Relation);
+    }
+
+    pub fn read(&mut self, relation: GlobalId) {
+        self.read_columns(relation, &Columns::All);
+    }
+
+    pub(crate) fn read_columns(&mut self, relation: GlobalId, columns: &Columns) {
+        self.add(Need::read(Holder::Session, relation), columns);
+    }
+
+    /// Adds a column of a relation that is read already. The condition of a policy names columns
+    /// of its relation without reading that.
+    pub(crate) fn name_column(&mut self, relation: GlobalId, column: usize) {
+        if let Some(Columns::Named(named)) = self.0.get_mut(&Need::read(Holder::Session, relation))
+        {
+            named.insert(column);
+        }
     }
 
     pub(crate) fn call(&mut self, function: GlobalId) {
-        self.add(
-            Holder::Session,
-            function,
-            Privileges::EXECUTE,
-            AccessKind::Read,
-        );
+        self.add_of_session(function, Privileges::EXECUTE, AccessKind::Read);
     }
 
     /// A string body names the object, which needs USAGE on its schema.
     pub(crate) fn look_up(&mut self, object: GlobalId) {
-        self.add(
-            Holder::Session,
-            object,
-            Privileges::USAGE,
-            AccessKind::LookUp,
-        );
-    }
-
-    /// The relation is read with the rights of a view's owner.
-    pub(crate) fn read_by(&mut self, catalog: &Catalog, view: &Item, relation: GlobalId) {
-        let owner = Holder::of_inputs(catalog, view, None);
-        self.add(owner, relation, Privileges::SELECT, AccessKind::Read);
+        self.add_of_session(object, Privileges::USAGE, AccessKind::LookUp);
     }
 
     /// The same reads, made by a view.
@@ -262,27 +326,42 @@ impl Needs {
     }
 
     fn held_by(&self, by: Holder) -> Needs {
-        Needs(self.0.iter().map(|need| Need { by, ..*need }).collect())
+        let mut held = Needs::default();
+        for (need, columns) in &self.0 {
+            held.add(Need { by, ..*need }, columns);
+        }
+        held
     }
 
     pub fn lock(&mut self, relation: GlobalId, enough: Privileges) {
-        self.add(Holder::Session, relation, enough, AccessKind::Lock);
+        self.add_of_session(relation, enough, AccessKind::Lock);
     }
 
-    /// A privilege on the table of a statement that names it through `views`: the session needs it
-    /// on the first view, and the owner of each view on what is below.
-    pub(crate) fn write(
+    /// A privilege on columns of the table of a statement that names it through `views`. Each view
+    /// comes with the positions in the table of its columns.
+    pub(crate) fn write_columns(
         &mut self,
         catalog: &Catalog,
-        (table, views): (GlobalId, &[GlobalId]),
+        (table, views): (GlobalId, &[(GlobalId, Vec<usize>)]),
         privilege: Privileges,
+        columns: &Columns,
     ) {
-        let mut by = Holder::Session;
-        for view in views.iter().filter_map(|id| catalog.item(*id)) {
-            self.add(by, view.id, privilege, AccessKind::Write);
-            by = Holder::of_inputs(catalog, view, None);
+        let ids = Vec::from_iter(views.iter().map(|(id, _)| *id));
+        for need in Need::through(catalog, (table, &ids), privilege) {
+            match views.iter().find(|(id, _)| *id == need.relation) {
+                Some((_, shown)) => self.add(need, &columns.in_view(shown)),
+                None => self.add(need, columns),
+            }
         }
-        self.add(by, table, privilege, AccessKind::Write);
+    }
+
+    /// A privilege on the table of a statement: on all columns, unless some have been noted.
+    fn write(&mut self, catalog: &Catalog, target: (GlobalId, &[GlobalId]), privilege: Privileges) {
+        for need in Need::through(catalog, target, privilege) {
+            if !self.0.contains_key(&need) {
+                self.add(need, &Columns::All);
+            }
+        }
     }
 
     /// Adds what a plan reads, writes and locks. `Authorizer::check_plan` has what it
@@ -403,7 +482,12 @@ impl Needs {
         self.add_query(&select.mir);
         let locked = select.effects.iter().filter_map(|e| e.locked_rows());
         for locked in locked.flat_map(|locked| &locked.tables) {
-            self.write(catalog, (locked.table, &[]), Privileges::UPDATE);
+            self.write_columns(
+                catalog,
+                (locked.table, &[]),
+                Privileges::UPDATE,
+                &Columns::ANY,
+            );
         }
     }
 
@@ -412,8 +496,10 @@ impl Needs {
     }
 
     fn add_reads(&mut self, mut reads: BTreeSet<GlobalId>) {
-        for need in &self.0 {
-            if (need.by, need.usage) == (Holder::Invoker, AccessKind::Read) {
+        for need in self.0.keys() {
+            if matches!(need.by, Holder::Session | Holder::Invoker)
+                && need.usage == AccessKind::Read
+            {
                 reads.remove(&need.relation);
             }
         }
@@ -427,7 +513,7 @@ impl Needs {
     fn add_search(&mut self, query: &Mir, table: GlobalId, views: &[GlobalId]) {
         let mut reads = query.depends_on();
         reads.remove(&table);
-        for need in &self.0 {
+        for need in self.0.keys() {
             let of_view = matches!(need.by, Holder::View { view, .. } if views.contains(&view));
             if of_view && need.usage == AccessKind::Read {
                 reads.remove(&need.relation);
@@ -438,7 +524,7 @@ impl Needs {
 
     /// Adds what the views that are read or locked need, down to the tables.
     pub(crate) fn add_inputs(&mut self, catalog: &Catalog) -> Result<(), SqlError> {
-        let mut waiting: Vec<Need> = self.0.iter().copied().collect();
+        let mut waiting: Vec<Need> = self.iter().copied().collect();
         let mut seen = BTreeSet::new();
         while let Some(need) = waiting.pop() {
             let Some(view) = catalog.item(need.relation) else {
@@ -463,7 +549,11 @@ impl Needs {
             if let Some(above) = above.and_then(|id| catalog.item(id)) {
                 let by = Holder::of_inputs(catalog, above, maintained);
                 for relation in view_mentions(catalog, view)?.inlined_relations() {
-                    self.add(by, relation, Privileges::SELECT, AccessKind::Bypass);
+                    let need = Need {
+                        usage: AccessKind::Bypass,
+                        ..Need::read(by, relation)
+                    };
+                    self.add(need, &Columns::ANY);
                 }
             }
             for relation in inputs_of(view, catalog)? {
@@ -477,7 +567,11 @@ impl Needs {
                     relation,
                     ..need
                 };
-                self.0.insert(input);
+                let columns = match need.usage {
+                    AccessKind::Lock => Columns::Relation,
+                    _ => columns_read(view, relation, catalog)?,
+                };
+                self.add(input, &columns);
                 waiting.push(input);
             }
         }
@@ -499,4 +593,14 @@ fn inputs_of(view: &Item, catalog: &Catalog) -> Result<BTreeSet<GlobalId>, SqlEr
         );
     }
     Ok(inputs)
+}
+
+/// The columns of an input that a view reads. Only the view's text tells, so that is planned only if
+/// columns of the input have privileges.
+fn columns_read(view: &Item, input: GlobalId, catalog: &Catalog) -> Result<Columns, SqlError> {
+    let matters = catalog.grants.columns_of(input).next().is_some();
+    Ok(match view.query_sql().filter(|_| matters) {
+        Some(sql) => Columns::mentioned(&mentions_of_query(catalog, view.id, sql)?, input),
+        None => Columns::All,
+    })
 }

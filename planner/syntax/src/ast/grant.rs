@@ -35,12 +35,19 @@ pub struct GrantTerms {
     pub revokes: bool,
     /// `REVOKE GRANT OPTION FOR`
     pub option_only: bool,
-    /// In upper case; empty: ALL.
-    pub privileges: Vec<String>,
+    pub privileges: Vec<NamedPrivilege>,
     /// `None`: PUBLIC.
     pub roles: Vec<Option<Ident>>,
     pub with_option: bool,
     pub cascade: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct NamedPrivilege {
+    /// In upper case. `None`: ALL.
+    pub name: Option<String>,
+    /// Empty for a privilege on the whole object.
+    pub columns: Vec<Ident>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

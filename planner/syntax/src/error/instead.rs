@@ -167,10 +167,6 @@ const INSTEAD: &[(&str, &str)] = &[
     ),
     // Options.
     (
-        "WITH CHECK OPTION",
-        "Add a CHECK constraint to the table, or leave the option out.",
-    ),
-    (
         "an EXCLUDE constraint",
         "A UNIQUE index on expressions excludes equal values.",
     ),

@@ -36,6 +36,12 @@ fn objects() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn columns() {
+    agrees_with_postgres("columns");
+}
+
+#[test]
 fn functions() {
     agrees_with_postgres("functions");
 }

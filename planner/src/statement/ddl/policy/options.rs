@@ -3,10 +3,11 @@
 use super::{check_level, check_takes_policies};
 use crate::session::SessionView;
 use crate::statement::ddl::view::reaches;
+use crate::statement::dml::writable::why_not_updatable;
 use crate::statement::rights::name_of;
-use catalog::security::RelationSecurity;
+use catalog::security::{CheckOption, RelationSecurity};
 use catalog::{Catalog, Item, ItemKind, Subject};
-use repr::{GlobalId, Notice, SqlError, SqlState};
+use repr::{Feature, GlobalId, Notice, SqlError, SqlState};
 use std::collections::BTreeSet;
 use syntax::ast::{AlterAction, WithOption};
 
@@ -117,6 +118,9 @@ fn if_changed(
     if new == *catalog.security_of(item.id) {
         return Ok(None);
     }
+    if new.check_option.is_some() && !catalog.level.has(Feature::CheckOptions) {
+        return Err(SqlError::needs_upgrade("WITH CHECK OPTION"));
+    }
     check_level(catalog).map(|()| Some(new))
 }
 
@@ -141,12 +145,12 @@ fn set_options(
             ("security_barrier", false) => &mut security.is_barrier,
             ("security_invoker", false) => &mut security.is_invoker,
             ("row_security", true) => &mut security.is_enabled,
-            ("check_option", false) if value == Some(false) => continue,
             ("check_option", false) => {
-                return Err(SqlError::unsupported(
-                    "the option check_option of a view",
-                    "Add a CHECK constraint to the table, or leave the option out.",
-                ));
+                // Release 0.4.0 accepts false for no option.
+                security.check_option = (value != Some(false))
+                    .then(|| check_option(view, option))
+                    .transpose()?;
+                continue;
             }
             ("assert not null", true) => {
                 return Err(SqlError::unsupported(
@@ -160,6 +164,30 @@ fn set_options(
             value.ok_or_else(|| invalid(format!("invalid value for boolean option \"{name}\"")))?;
     }
     Ok(())
+}
+
+fn check_option(view: &Item, option: &WithOption) -> Result<CheckOption, SqlError> {
+    let value = option
+        .value
+        .as_ref()
+        .and_then(|value| value.as_str())
+        .unwrap_or("true");
+    let found = match value.to_lowercase().as_str() {
+        "local" => CheckOption::Local,
+        "cascaded" => CheckOption::Cascaded,
+        _ => {
+            let message = format!("invalid value for enum option \"check_option\": {value}");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+                .with_detail("Valid values are \"local\" and \"cascaded\"."));
+        }
+    };
+    match why_not_updatable(view)? {
+        None => Ok(found),
+        Some(why) => {
+            let message = "WITH CHECK OPTION is supported only on automatically updatable views";
+            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(why))
+        }
+    }
 }
 
 /// A warning for each materialized view without row-level security, and for each sink, that reads

@@ -1,9 +1,10 @@
 //! GRANT and REVOKE, ALTER DEFAULT PRIVILEGES, REASSIGN OWNED and DROP OWNED.
 
 use crate::ast::RoutineKeyword;
-use crate::ast::{GrantStatement, GrantTerms, GrantedOn, RoleStatement, Statement};
+use crate::ast::{GrantStatement, GrantTerms, GrantedOn, NamedPrivilege, RoleStatement, Statement};
 use crate::parse;
 use crate::parse::access::role::role_names;
+use crate::parse::ddl::create::idents;
 use crate::parse::ddl::function::{function_keyword, function_names};
 use crate::parse::{Parse, StatementParser, unsupported_after, unsupported_with};
 use catalog::grants::DefaultsFor;
@@ -33,13 +34,6 @@ pub(crate) fn grant(parser: &mut StatementParser<'_>) -> Parse<Statement> {
         return grant_roles(parser, revokes, end);
     }
     let mut terms = granted_privileges(parser, revokes)?;
-    if parser.peek_is(&Token::LParen) {
-        return Ok(unsupported_with(
-            parser,
-            "a privilege on columns",
-            "Make a view with these columns, and grant the privilege on that.",
-        ));
-    }
     parser.expect("ON")?;
     let Some(on) = granted_on(parser)? else {
         return unsupported_after(
@@ -85,13 +79,14 @@ fn granted_privileges(parser: &mut StatementParser<'_>, revokes: bool) -> Parse<
     let mut privileges = vec![];
     if parser.accept(&["ALL"]) {
         parser.accept(&["PRIVILEGES"]);
+        privileges.push(with_columns(parser, None)?);
     } else {
         loop {
-            let Some(privilege) = parser.word(0) else {
+            let Some(name) = parser.word(0) else {
                 return Err(parser.unexpected());
             };
             parser.sqlparser.advance_token();
-            privileges.push(privilege);
+            privileges.push(with_columns(parser, Some(name))?);
             if !parser.accept_token(&Token::Comma) {
                 break;
             }
@@ -105,6 +100,15 @@ fn granted_privileges(parser: &mut StatementParser<'_>, revokes: bool) -> Parse<
         with_option: false,
         cascade: false,
     })
+}
+
+fn with_columns(parser: &mut StatementParser<'_>, name: Option<String>) -> Parse<NamedPrivilege> {
+    let mut columns = vec![];
+    if parser.accept_token(&Token::LParen) {
+        columns = idents(parser)?;
+        parser.expect_token(&Token::RParen)?;
+    }
+    Ok(NamedPrivilege { name, columns })
 }
 
 /// Parses the grantees and options after the objects.

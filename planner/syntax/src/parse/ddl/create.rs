@@ -1,6 +1,9 @@
 //! CREATE.
 
-use crate::ast::{CreateCluster, CreateIndex, CreateSchema, CreateView, NoOp, Statement, sql};
+use crate::ast::{
+    CreateCluster, CreateIndex, CreateSchema, CreateView, NoOp, OptionValue, Statement, WithOption,
+    sql,
+};
 use crate::extension::is_built_in;
 use crate::name::quote;
 use crate::parse;
@@ -207,7 +210,7 @@ fn create_view(
     } else {
         None
     };
-    let options = if parser.accept(&["WITH"]) {
+    let mut options = if parser.accept(&["WITH"]) {
         parenthesized_options(parser)?
     } else {
         vec![]
@@ -247,11 +250,8 @@ fn create_view(
     if materialized && !parser.accept(&["WITH", "DATA"]) {
         parser.accept(&["WITH", "NO", "DATA"]);
     }
-    if parser.peek_words(&["WITH", "CHECK"])
-        || parser.peek_words(&["WITH", "LOCAL", "CHECK"])
-        || parser.peek_words(&["WITH", "CASCADED", "CHECK"])
-    {
-        return Ok(parse::unsupported(parser, "WITH CHECK OPTION"));
+    if !materialized {
+        options.extend(check_option(parser));
     }
     Ok(Statement::CreateView(CreateView {
         name,
@@ -266,6 +266,23 @@ fn create_view(
         cluster,
         options,
     }))
+}
+
+/// WITH CHECK OPTION, as the option that means the same.
+fn check_option(parser: &mut StatementParser<'_>) -> Option<WithOption> {
+    let value = if parser.accept(&["WITH", "LOCAL", "CHECK", "OPTION"]) {
+        "local"
+    } else if parser.accept(&["WITH", "CASCADED", "CHECK", "OPTION"])
+        || parser.accept(&["WITH", "CHECK", "OPTION"])
+    {
+        "cascaded"
+    } else {
+        return None;
+    };
+    Some(WithOption {
+        name: "check_option".to_owned(),
+        value: Some(OptionValue::Word(value.to_owned())),
+    })
 }
 
 fn create_index(parser: &mut StatementParser<'_>) -> Parse<Statement> {
