@@ -54,6 +54,7 @@ mod sequence;
 mod window;
 
 use crate::hir::{ColumnRef, Hir, HirScalar};
+pub(crate) use guard::short_circuit_test;
 pub(crate) use join::inside_right;
 use limit::TopKSpec;
 pub use limit::rows_up_to;

@@ -22,6 +22,7 @@ use crate::query::select::project_set::rows_of_functions;
 use crate::query::with::recursive::{self, with_recursive};
 use crate::scope::{Scope, ScopeColumn, ascending};
 use crate::session::SessionView;
+use crate::statement::stages::check_later_branches;
 use crate::types::cast::CastContext;
 use crate::types::coerce::{Coercer, LiteralRewrite, Typed};
 use function::window::Windows;
@@ -235,6 +236,11 @@ impl<'e> Ctx<'e> {
             outputs: None,
             seen: RefCell::default(),
         }
+    }
+
+    /// The number of scopes around this one.
+    fn levels(&self) -> usize {
+        std::iter::successors(self.env.outer, |outer| outer.env.outer).count()
     }
 
     /// The scopes that names are looked up in, from the innermost on.
@@ -485,7 +491,8 @@ fn plan_query(
             },
             Some(with) => {
                 check_names(&with.cte_tables)?;
-                let ctes_in_order = in_order || order::input::any_observes_order(query);
+                let ctes_in_order =
+                    in_order || order::input::any_observes_order(qcx.session.catalog, query);
                 with_ctes(qcx, &with.cte_tables, ctes_in_order, query, env, in_order)
             }
         }
@@ -558,6 +565,12 @@ fn query_body(
         },
     };
     let (limit, offset) = order::limit(qcx, query, env)?;
+    let is_cut_union = limit.is_some()
+        && order_by.is_empty()
+        && matches!(*query.body, SetExpr::SetOperation { .. });
+    if is_cut_union && qcx.sequence_use.get().routines > 0 {
+        check_later_branches(qcx.session.catalog, &mut planned.hir)?;
+    }
     match limit {
         Some(limit) if query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties) => {
             // The order of the input follows these keys, and must not part ties.
@@ -721,7 +734,7 @@ pub(crate) fn rows_of(
 }
 
 /// Applies order, limit and projection, so that the query is a relation like any other.
-fn as_relation(planned: PlannedQuery) -> Result<(Hir, Scope), SqlError> {
+pub(crate) fn as_relation(planned: PlannedQuery) -> Result<(Hir, Scope), SqlError> {
     let PlannedQuery {
         mut hir,
         scope,

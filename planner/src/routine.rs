@@ -6,13 +6,16 @@
 //! The types of variables are known only when their declarations run, and that of a record changes
 //! with its value. So each expression and statement is planned when it is first reached, for the types
 //! that its variables have then ([`expression`]). A routine whose expressions can all be planned in
-//! advance, and need no session, becomes part of its caller's plan ([`pure`]).
+//! advance, and need no session, becomes part of its caller's plan ([`pure`]). In a dataflow, so does one
+//! that runs queries ([`relational`]).
 
+mod aggregate;
 mod compile;
 mod convert;
 pub mod effects;
 pub mod expression;
 pub(crate) mod pure;
+mod relational;
 mod signature;
 pub mod trigger;
 mod value_type;
@@ -208,10 +211,20 @@ pub enum WantedRows {
 pub struct RoutineScope {
     /// `None` for a text that EXECUTE has made. Otherwise the variables are the parameters.
     pub(crate) variables: Option<Vec<(Binding, Arc<ValueType>)>>,
-    /// Whether the plan reads the variables itself, instead of having parameters.
-    pub(crate) reads_directly: bool,
+    pub(crate) access: VariableAccess,
     pub(crate) conflict: VariableConflict,
     pub(crate) tables: Arc<[TransitionTable]>,
+}
+
+/// How a plan gets the values of variables.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum VariableAccess {
+    #[default]
+    Parameters,
+    /// The interpreter evaluates the plan.
+    Direct,
+    /// The text is a subquery of a row that has a column for each variable in its scope.
+    OuterRow,
 }
 
 /// The rows that have fired a trigger, as a relation of the session.
@@ -243,7 +256,7 @@ impl Routine {
         let typed = |of: &Binding| (of.clone(), Arc::clone(&types[of.variable as usize]));
         RoutineScope {
             variables: Some(bindings.iter().map(typed).collect()),
-            reads_directly: false,
+            access: VariableAccess::Parameters,
             conflict: self.conflict,
             tables: Arc::clone(tables),
         }

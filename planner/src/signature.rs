@@ -51,7 +51,8 @@ impl<'a> SessionView<'a> {
         let name = Name::new(&written.name)?;
         let mut found = self.functions_named(&name)?;
         let kind = written.keyword.name().replace("routine", "function");
-        let mut missing = format!("could not find a {kind} named \"{name}\"");
+        let article = if kind == "aggregate" { "an" } else { "a" };
+        let mut missing = format!("could not find {article} {kind} named \"{name}\"");
         if let Some(parameters) = &written.parameters {
             let inputs = parameters.iter().filter(|p| p.mode.is_input());
             let types: Vec<TypeRef> = inputs
@@ -66,7 +67,10 @@ impl<'a> SessionView<'a> {
         match found[..] {
             [function] if written.keyword.names(&function.kind) => Ok(function),
             [function] => {
-                let message = format!("{} is not a {kind}", described(self.catalog, function));
+                let message = format!(
+                    "{} is not {article} {kind}",
+                    described(self.catalog, function)
+                );
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
             }
             [] => Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, missing)),
@@ -134,7 +138,7 @@ impl<'a> SessionView<'a> {
     }
 }
 
-fn reference_to(declared: &DeclaredType) -> TypeRef {
+pub(crate) fn reference_to(declared: &DeclaredType) -> TypeRef {
     let (element, is_array) = match &declared.ty {
         SqlType::Array(element) => (&**element, true),
         other => (other, false),
@@ -191,7 +195,7 @@ pub(crate) fn described(catalog: &Catalog, function: &UserFunction) -> String {
     )
 }
 
-fn type_list<'t>(catalog: &Catalog, types: impl Iterator<Item = &'t TypeRef>) -> String {
+pub(crate) fn type_list<'t>(catalog: &Catalog, types: impl Iterator<Item = &'t TypeRef>) -> String {
     let name = |ty: &TypeRef| {
         if *ty == TypeRef::Cursor {
             return "refcursor".to_owned();

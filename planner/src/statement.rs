@@ -256,9 +256,16 @@ fn plan_whole(
         Statement::CreateSchema(create) => create_schema(scx.session, create),
         Statement::CreateDatabase {
             name,
+            template,
             owner,
             if_not_exists,
-        } => create_database(scx.session, name, owner.as_ref(), *if_not_exists),
+        } => create_database(
+            scx.session,
+            name,
+            owner.as_ref(),
+            template.as_deref(),
+            *if_not_exists,
+        ),
         Statement::Drop(drop) => plan_drop(scx.session, drop),
         Statement::Rename(rename) => rename::rename(scx.session, rename),
         Statement::Alter(alter) => alter::alter(scx, alter),

@@ -42,3 +42,8 @@ select distinct on (a) sum(a) filter (where b) over (w order by a groups between
 select a between symmetric 1 and 2, trim(leading from s), substring(s similar 'a' escape '#'), a operator(pg_catalog.+) 1, s like all (array['a']), a in ((1), 2) from only t
 select * from rows from (f(1), g(variadic array[1])) with ordinality x, lateral (select) y group by distinct rollup (a), grouping sets ((), (a, b)) fetch first 1 row with ties
 do $$ <<l>> declare a int := 1; r record; begin for r in select 1 loop exit l when a > 1; end loop; if a = 1 then raise notice 'a %', a using hint = 'h'; else execute 'select $1' into strict a using a; end if; exception when others or sqlstate '22012' then raise; end $$
+create or replace aggregate s.a(x int, variadic y text[]) (sfunc = s.f, stype = int[], initcond = '{}', finalfunc = g, finalfunc_extra, sortop = operator(pg_catalog.<), parallel = safe)
+create constraint trigger t after insert or update of a, b on s.t deferrable initially deferred for each row when (new.a > 1) execute function f('a', 1)
+create trigger t after delete on t referencing old table as gone for each statement execute procedure f()
+grant select (a, b), update (c) on t to r with grant option
+create database d with template = t owner r

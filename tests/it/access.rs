@@ -1,6 +1,7 @@
 //! Logins, privileges, keys and secrets.
 
 mod authentication;
+mod definers;
 mod jwt;
 pub mod keys;
 mod login;

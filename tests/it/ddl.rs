@@ -11,5 +11,6 @@ mod retyped_readers;
 mod rules;
 mod sequences;
 mod swaps;
+mod templates;
 mod temporary;
 mod unique_indexes;

@@ -8,6 +8,46 @@ use std::collections::BTreeSet;
 fn planted_bugs_are_caught() {
     let bugs = [
         (
+            "h179",
+            "statements::routines::a_statement_makes_each_call_once_and_does_not_read_its_rows",
+        ),
+        (
+            "h180",
+            "concurrency::routines::a_restart_keeps_no_event_of_a_trigger",
+        ),
+        (
+            "h181",
+            "concurrency::routines::a_call_that_has_lost_runs_again_and_takes_effect_once",
+        ),
+        (
+            "h182",
+            "concurrency::routines::the_commit_checks_the_reads_of_calls",
+        ),
+        (
+            "h183",
+            "statements::routines::a_statement_makes_each_call_once_and_does_not_read_its_rows",
+        ),
+        (
+            "h184",
+            "concurrency::routines::a_writer_does_not_commit_without_a_new_trigger",
+        ),
+        (
+            "h185",
+            "statements::routines::a_maintained_routine_runs_only_the_queries_that_it_reaches",
+        ),
+        (
+            "h186",
+            "statements::routines::each_call_in_a_view_has_the_same_fuel",
+        ),
+        (
+            "h187",
+            "access::definers::a_routine_is_planned_again_for_another_role",
+        ),
+        (
+            "h187e",
+            "statements::routines::expiry_fires_triggers_as_the_owner_of_the_table",
+        ),
+        (
             "h178",
             "ingestion::small_loads::a_small_load_keeps_the_parents_of_its_rows",
         ),

@@ -1,6 +1,7 @@
 //! CREATE TABLE AS and SELECT INTO: the table and its rows are committed together.
 
 use crate::{change_catalog, is_dropped_at_once};
+use catalog::Item;
 use executor::prepare::named::execute_arguments;
 use executor::prepare::params::named_params;
 use executor::prepare::{self, Sources, compile_part};
@@ -10,8 +11,8 @@ use executor::transaction::load;
 use executor::transaction::scratch;
 use plan::ScalarExpr;
 use planner::Plan;
-use planner::plans::{CreateTableAsPlan, DdlPlan, QueryPlan};
-use repr::{Diff, SqlError, SqlState};
+use planner::plans::{CreateTableAsPlan, DdlPlan, QueryPlan, SelectPlan};
+use repr::{Diff, Row, ShardId, SqlError, SqlState};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::rights::check_still_allowed;
@@ -41,34 +42,74 @@ pub(crate) async fn create_table_as(
         if attempt.txn.status().is_single() && attempt.context.settings.read_committed() {
             attempt.txn.status_mut().set_read_committed(true);
         }
-        let select = Plan::Query(QueryPlan::Select(create.clone().into_select()));
-        let Compiled::Select(select) = compile_part(attempt, select, point)? else {
-            return Err(SqlError::internal("a query was not compiled").into());
-        };
         let bytes_max = load::threshold(attempt, point, shard)
             .filter(|_| !is_dropped_at_once(attempt.txn, plan));
-        rows = Some(read_written(attempt, &select.exec, &[], params, point, bytes_max).await?);
+        rows = Some(
+            read(
+                attempt,
+                create.clone().into_select(),
+                params,
+                point,
+                bytes_max,
+            )
+            .await?,
+        );
     }
     let created = change_catalog(attempt, plan, point).await?;
-    let rows = match rows {
+    let count = match rows {
         None => return Ok(created),
-        Some(WrittenRows::Few(rows)) => rows,
-        Some(WrittenRows::Many(mut rows)) => {
+        Some(WrittenRows::Few(rows)) if is_dropped_at_once(attempt.txn, plan) => count_of(&rows),
+        Some(rows) => fill(attempt, item, shard, rows, point)?,
+    };
+    Ok(Output::Complete(format!("SELECT {count}")))
+}
+
+/// The rows of a query. With more than `bytes_max`, they are to be loaded.
+pub(crate) async fn read(
+    attempt: &mut Attempt<'_>,
+    query: SelectPlan,
+    params: &Params,
+    point: &ReadPoint,
+    bytes_max: Option<usize>,
+) -> Result<WrittenRows, Failure> {
+    let Compiled::Select(select) =
+        compile_part(attempt, Plan::Query(QueryPlan::Select(query)), point)?
+    else {
+        return Err(SqlError::internal("a query was not compiled").into());
+    };
+    read_written(attempt, &select.exec, &[], params, point, bytes_max).await
+}
+
+/// Writes the first rows of a table that the statement has created, and returns their number.
+pub(crate) fn fill(
+    attempt: &mut Attempt<'_>,
+    table: &Item,
+    shard: ShardId,
+    rows: WrittenRows,
+    point: &ReadPoint,
+) -> Result<Diff, Failure> {
+    match rows {
+        WrittenRows::Few(rows) => {
+            let count = count_of(&rows);
+            scratch::write(attempt, point, table, shard, rows, WriteKind::Change)?;
+            Ok(count)
+        }
+        WrittenRows::Many(mut rows) => {
             let (mut writer, mut count) = (load::begin(attempt, point, shard, false)?, 0);
             while let Some(chunk) = load::next_chunk(&mut rows, load::CHUNK_BYTES)? {
-                count += chunk.len();
-                load::push(attempt, point, item, &mut writer, &chunk)?;
+                count += count_of(&chunk);
+                load::push(attempt, point, table, &mut writer, &chunk)?;
             }
-            load::finish(attempt, point, item, writer)?;
-            return Ok(Output::Complete(format!("SELECT {count}")));
+            load::finish(attempt, point, table, writer)?;
+            Ok(count)
         }
-    };
-    let counts = rows.iter().map(|(_, count)| *count);
-    let count = counts.fold(0, Diff::saturating_add);
-    if !is_dropped_at_once(attempt.txn, plan) {
-        scratch::write(attempt, point, item, shard, rows, WriteKind::Change)?;
     }
-    Ok(Output::Complete(format!("SELECT {count}")))
+}
+
+fn count_of(rows: &[(Row, Diff)]) -> Diff {
+    rows.iter()
+        .map(|(_, count)| *count)
+        .fold(0, Diff::saturating_add)
 }
 
 /// CREATE TABLE AS EXECUTE.

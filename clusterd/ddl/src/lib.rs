@@ -26,6 +26,7 @@ mod replacement;
 pub(crate) mod retain;
 mod role;
 mod table_locks;
+mod template;
 mod types;
 mod unique;
 
@@ -136,6 +137,16 @@ async fn run_locked(
             )?;
             Ok(output)
         }
+        DdlPlan::CopyDatabase {
+            name,
+            owner,
+            template,
+        } => {
+            Box::pin(template::copy_database(
+                attempt, name, *owner, *template, point,
+            ))
+            .await
+        }
         DdlPlan::CreateSink(sink) => Box::pin(create_sink(attempt, sink, point)).await,
         DdlPlan::ReplaceMaterializedView(replace) => {
             Box::pin(replacement::replace(attempt, replace, point)).await
@@ -193,8 +204,7 @@ async fn add_changes(
             attempt.messages.planner_notices(notices);
             for id in tables {
                 if let Some(table) = catalog.item(*id)
-                    && let Some(firing) =
-                        Firing::plan(attempt, table, &[Event::Truncate], &[], point)?
+                    && let Some(firing) = Firing::plan(attempt, table, &[Event::Truncate], point)?
                 {
                     Box::pin(firing.begin(attempt)).await?;
                 }
@@ -506,6 +516,7 @@ fn catalog_ops(
         DdlPlan::AlterSequence(alter) => Ok(alter_sequence_ops(alter)),
         // `run_ddl` and `add_changes` have done these.
         DdlPlan::CreateTableFromPrepared { .. }
+        | DdlPlan::CopyDatabase { .. }
         | DdlPlan::Alter(_)
         | DdlPlan::CreateWithOptions { .. }
         | DdlPlan::Truncate { .. }

@@ -10,15 +10,16 @@ use catalog::settings::Values;
 use catalog::types::UserType;
 use catalog::{Catalog, DEFAULT_ROLE, Item, Schema, Subject};
 use executor::transaction::catalog_ops::add_ops;
+use executor::transaction::settings::check_replication_role;
 use planner::statement::{LoginChange, RoleChange, RolePlan};
 use repr::error::Result;
 use repr::{Datum, Feature, Notice, RelationDesc, RoleId, Row, SqlState};
 use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
-use session::context::Context;
 use session::login;
 use session::messages::Messages;
+use session::settings::routine::REPLICATION_ROLE;
 use session::settings::setting_text;
 use session::statement::output::{Output, RowSet};
 use state::command::CatalogOp;
@@ -67,7 +68,7 @@ pub(super) fn role_ops(
     ops.extend(owners.filter_map(|(on, owner)| given_to(catalog, on, *owner)));
     if let Some((of, change)) = &plan.setting {
         let mut values = catalog.settings.get(of).cloned().unwrap_or_default();
-        change_setting(attempt.context, &mut values, change)?;
+        change_setting(attempt, &mut values, change)?;
         ops.push(CatalogOp::SetSettings { of: *of, values });
     }
     if let Some(LoginChange::Rule(_, Some(rule))) = &plan.login {
@@ -162,7 +163,7 @@ fn warn_of_logins(
 }
 
 fn role_details(
-    attempt: &Attempt<'_>,
+    attempt: &mut Attempt<'_>,
     change: &RoleChange,
     catalog: &Catalog,
 ) -> Result<RoleDetails> {
@@ -183,13 +184,17 @@ fn role_details(
         attempt.adapter.sessions().accept(attempt.key(), password);
     }
     if let Some(setting) = &change.setting {
-        change_setting(attempt.context, &mut details.settings, setting)?;
+        change_setting(attempt, &mut details.settings, setting)?;
     }
     Ok(details)
 }
 
 /// Changes what new sessions get. Refuses what a session would refuse.
-fn change_setting(context: &Context, values: &mut Values, change: &RoleSetting) -> Result<()> {
+fn change_setting(
+    attempt: &mut Attempt<'_>,
+    values: &mut Values,
+    change: &RoleSetting,
+) -> Result<()> {
     match change {
         RoleSetting::ResetAll => values.clear(),
         RoleSetting::Reset(name)
@@ -204,8 +209,13 @@ fn change_setting(context: &Context, values: &mut Values, change: &RoleSetting) 
             value: SetValue::Values(given),
         } => {
             let value = setting_text(name, given);
-            context.settings.clone().set(name, &value, false)?;
-            values.insert(name.clone(), value);
+            attempt.context.settings.clone().set(name, &value, false)?;
+            // The value would take effect in the sessions of superusers.
+            if !name.eq_ignore_ascii_case(REPLICATION_ROLE)
+                || check_replication_role(attempt, &value)
+            {
+                values.insert(name.clone(), value);
+            }
         }
     }
     Ok(())

@@ -36,7 +36,7 @@ use repr::error::Result;
 use repr::{Datum, Diff, Feature, Row, SqlType, Timestamp};
 use session::adapter::read_point::ReadPoint;
 
-use session::statement::compiled::{CompiledDml, DmlKind, NowParam};
+use session::statement::compiled::{CompiledDml, DmlKind, ValueParams};
 use session::statement::new_rows::{self, NewRows};
 use session::statement::output::{Output, RowSet, gather};
 use session::statement::params::Params;
@@ -60,11 +60,8 @@ pub async fn dml(
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
-    let with_now = dml.now.map(|NowParam { index, fixed }| {
-        let now = Datum::TimestampTz(fixed.unwrap_or_else(|| statement_time(attempt)));
-        params.with(index, now, SqlType::TimestampTz(None))
-    });
-    let params = with_now.as_ref().unwrap_or(params);
+    let with_values = dml.value_params.map(|of| with_values(attempt, of, params));
+    let params = with_values.as_ref().unwrap_or(params);
     let name = dml.kind.name();
     attempt.txn.current_mut().begin_writing();
     let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
@@ -323,6 +320,21 @@ fn in_written_order(
         attempt.memory,
     )?;
     Ok(rows.into_iter().map(|row| (row, 1)).collect())
+}
+
+fn with_values(attempt: &Attempt<'_>, lifted: ValueParams, params: &Params) -> Params {
+    let now = Datum::TimestampTz(lifted.fixed_now.unwrap_or_else(|| statement_time(attempt)));
+    let now = (now, SqlType::TimestampTz(None));
+    let draw = || {
+        (
+            Datum::Int64(attempt.adapter.host().rng.next_u64() as i64),
+            SqlType::Int64,
+        )
+    };
+    match lifted.draws {
+        true => params.with(lifted.index, &[now, draw(), draw()]),
+        false => params.with(lifted.index, &[now]),
+    }
 }
 
 /// Evaluates the defaults that have a new value for each row, such as `gen_random_uuid()`.

@@ -27,12 +27,19 @@ pub async fn settle_references(
         return Ok(());
     }
     let mut settling = Settling::new(attempt.txn);
-    while let Some(action) =
-        block_in_place_if(count > KEYS_LISTED_MAX, || settling.go_on(attempt, point))?
-    {
-        Box::pin(action.run(attempt, point)).await?;
-    }
-    Ok(())
+    // In PostgreSQL the actions are triggers, so `pg_trigger_depth()` tells them from a client's statement.
+    attempt.context.settings.count_trigger(true);
+    let settle = async {
+        while let Some(action) =
+            block_in_place_if(count > KEYS_LISTED_MAX, || settling.go_on(attempt, point))?
+        {
+            Box::pin(action.run(attempt, point)).await?;
+        }
+        Ok(())
+    };
+    let settled = settle.await;
+    attempt.context.settings.count_trigger(false);
+    settled
 }
 
 /// Checks the keys that were left to COMMIT.

@@ -21,7 +21,7 @@ use catalog::{Catalog, Item};
 use optimizer::optimize::looks_into_catalog;
 use plan::ScalarExpr;
 use plan::scalar::EvalCtx;
-use planner::routine::trigger::{PlannedTrigger, TableTriggers, visible_columns};
+use planner::routine::trigger::{FiringMode, PlannedTrigger, TableTriggers, visible_columns};
 use repr::error::Result;
 use repr::{Datum, Row, RowArena, Timestamp};
 use session::Attempt;
@@ -69,7 +69,34 @@ impl Firing {
         attempt: &Attempt<'_>,
         table: &Arc<Item>,
         events: &[Event],
+        point: &ReadPoint,
+    ) -> Result<Option<Firing>, Failure> {
+        Firing::plan_as(attempt, table, events, &[], attempt.firing_mode(), point)
+    }
+
+    /// The same for the action of a foreign key that assigns these columns. As in PostgreSQL, its BEFORE
+    /// triggers run as the owner of their table.
+    pub(crate) fn plan_action(
+        attempt: &Attempt<'_>,
+        table: &Arc<Item>,
+        events: &[Event],
         assigned: &[usize],
+        point: &ReadPoint,
+    ) -> Result<Option<Firing>, Failure> {
+        let owner = owner_of(attempt.txn.snapshot().view(point).0.catalog(), table)?;
+        let mut mode = attempt.firing_mode();
+        mode.as_owner |= *owner != *attempt.context.role();
+        let firing = Firing::plan_as(attempt, table, events, assigned, mode, point)?;
+        let role = Some(owner);
+        Ok(firing.map(|firing| Firing { role, ..firing }))
+    }
+
+    fn plan_as(
+        attempt: &Attempt<'_>,
+        table: &Arc<Item>,
+        events: &[Event],
+        assigned: &[usize],
+        mode: FiringMode,
         point: &ReadPoint,
     ) -> Result<Option<Firing>, Failure> {
         let catalog = attempt.txn.snapshot().view(point).0.catalog();
@@ -78,19 +105,13 @@ impl Firing {
         }
         let plan = || {
             with_values(attempt, catalog, |of| {
-                TableTriggers::plan(of.view, table, events, assigned, of.firing)
+                TableTriggers::plan(of.view, table, events, assigned, mode)
             })
         };
         let planned = crate::prepare::preparer(attempt).limited(plan)?.0?;
         planned
             .map(|planned| Firing::new(attempt, &Arc::new(planned), point))
             .transpose()
-    }
-
-    /// As in PostgreSQL, the BEFORE triggers of a foreign key's action run as the owner of their table.
-    pub(crate) fn run_by_owner(self, catalog: &Catalog) -> Result<Firing> {
-        let role = Some(owner_of(catalog, &self.planned.table)?);
-        Ok(Firing { role, ..self })
     }
 
     pub fn planned(&self) -> &Arc<TableTriggers> {

@@ -905,6 +905,9 @@ impl Settings {
     pub fn set(&mut self, name: &str, value: &str, local: bool) -> Result<()> {
         let (name, value) = self.checked(name, value)?;
         let value = Value::charged(&name, value, self.account.as_ref())?;
+        if name == routine::REPLICATION_ROLE {
+            self.note_replication_role(false, local);
+        }
         if local {
             Arc::make_mut(&mut self.local).insert(name, value);
         } else {
@@ -939,6 +942,9 @@ impl Settings {
             }
         };
         self.forget_local(&name);
+        if name == routine::REPLICATION_ROLE {
+            self.reset_replication_role();
+        }
         let was_custom = is_custom(&name) && self.current.contains_key(&name);
         let default = self.base.get(&name).cloned();
         let current = Arc::make_mut(&mut self.current);

@@ -190,7 +190,10 @@ fn pg_catalog(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) {
             proc::pg_proc(table);
             user_function::pg_proc(ctx, table);
         }
-        "pg_aggregate" => proc::pg_aggregate(table),
+        "pg_aggregate" => {
+            proc::pg_aggregate(table);
+            user_function::pg_aggregate(ctx, table);
+        }
         "pg_namespace" => environment::pg_namespace(ctx, table),
         "pg_database" => environment::pg_database(ctx, table),
         "pg_authid" => role::pg_authid(ctx, table),

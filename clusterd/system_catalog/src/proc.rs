@@ -15,6 +15,8 @@ pub(super) fn by_oid(oid: u32) -> Option<&'static Function> {
         .map(|i| &all[i])
 }
 
+pub(super) const INTERNAL_LANGUAGE: u32 = 12;
+
 pub(super) fn pg_proc(table: &mut Table) {
     let arena = RowArena::new();
     for function in functions() {
@@ -31,8 +33,7 @@ pub(super) fn pg_proc(table: &mut Table) {
                 Datum::Oid(schema_oid(PG_CATALOG).unwrap_or(0)),
             ),
             ("proowner", Datum::Oid(SYSTEM_OWNER)),
-            // The language `internal`.
-            ("prolang", Datum::Oid(12)),
+            ("prolang", Datum::Oid(INTERNAL_LANGUAGE)),
             ("procost", Datum::Float32(1.0)),
             ("provariadic", Datum::Oid(variadic)),
             ("prokind", Datum::String(function.kind)),
@@ -54,7 +55,7 @@ pub(super) fn pg_proc(table: &mut Table) {
     }
 }
 
-/// Aggregates are not made of other functions here, so only their kinds are known.
+/// Built-in aggregates are not made of other functions here, so only their kinds are known.
 pub(super) fn pg_aggregate(table: &mut Table) {
     for function in functions().iter().filter(|f| f.kind == "a") {
         let (kind, direct_args) = match function.name {

@@ -4,11 +4,13 @@ use super::class::StoredDefault;
 use super::constraint::Dependency;
 use super::information_schema::data_type;
 use super::object::oid;
+use super::proc::INTERNAL_LANGUAGE;
 use super::table::{Table, array, attribute_number, vector, yes_or_no};
 use super::type_info::language_oid;
 use super::{BuiltinCtx, acl, row_type};
 use catalog::functions::{
-    BodyForm, Language, Mode, Parallel, Parameter, RETURN_PREFIX, TypeRef, UserFunction, Volatility,
+    BodyForm, Language, Mode, Parallel, Parameter, RETURN_PREFIX, RoutineKind, SupportFunction,
+    TypeRef, UserFunction, Volatility,
 };
 use catalog::{Catalog, Schema, Subject};
 use planner::builtin::functions::by_name;
@@ -72,10 +74,49 @@ fn is_expression(query: &str) -> bool {
 }
 
 fn source(function: &UserFunction) -> &str {
-    if function.body.form == BodyForm::String {
+    if function.as_aggregate().is_some() {
+        "aggregate_dummy"
+    } else if function.body.form == BodyForm::String {
         &function.body.sql
     } else {
         ""
+    }
+}
+
+pub(super) fn pg_aggregate(ctx: &BuiltinCtx<'_>, table: &mut Table) {
+    let oid_of = |function: &SupportFunction| match function {
+        SupportFunction::User(id) => id.oid(),
+        SupportFunction::Builtin { name, .. } => {
+            by_name(name).next().map_or(0, |builtin| builtin.oid)
+        }
+    };
+    for (_, function) in ctx.functions() {
+        let Some(aggregate) = function.as_aggregate() else {
+            continue;
+        };
+        table.add(&[
+            ("aggfnoid", Datum::Oid(function.id.oid())),
+            ("aggkind", Datum::String("n")),
+            ("aggtransfn", Datum::Oid(oid_of(&aggregate.transition))),
+            (
+                "aggfinalfn",
+                Datum::Oid(aggregate.finish.as_ref().map_or(0, oid_of)),
+            ),
+            ("aggfinalextra", Datum::Bool(aggregate.passes_extra)),
+            ("aggfinalmodify", Datum::String("r")),
+            ("aggmfinalmodify", Datum::String("r")),
+            (
+                "aggtranstype",
+                Datum::Oid(type_oid(ctx.catalog, &aggregate.state)),
+            ),
+            (
+                "agginitval",
+                aggregate
+                    .initial
+                    .as_deref()
+                    .map_or(Datum::Null, Datum::String),
+            ),
+        ]);
     }
 }
 
@@ -106,20 +147,22 @@ pub(super) fn pg_proc(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             Parallel::Restricted => "r",
             Parallel::Unsafe => "u",
         };
+        let (kind, language, volatility) = match function.kind {
+            RoutineKind::Function => ("f", language_oid(function.language), volatility),
+            RoutineKind::Procedure => ("p", language_oid(function.language), volatility),
+            RoutineKind::Aggregate(_) => ("a", INTERNAL_LANGUAGE, "i"),
+        };
         let rows = if function.returns_set { 1000.0 } else { 0.0 };
         let mut row = vec![
             ("oid", Datum::Oid(function.id.oid())),
             ("proname", Datum::String(&function.name)),
             ("pronamespace", Datum::Oid(oid(schema.id.0))),
             ("proowner", Datum::Oid(oid(function.owner.0))),
-            ("prolang", Datum::Oid(language_oid(function.language))),
+            ("prolang", Datum::Oid(language)),
             ("procost", Datum::Float32(options.cost.unwrap_or(100.0))),
             ("prorows", Datum::Float32(options.rows.unwrap_or(rows))),
             ("provariadic", Datum::Oid(variadic.unwrap_or(0))),
-            (
-                "prokind",
-                Datum::String(if function.is_procedure() { "p" } else { "f" }),
-            ),
+            ("prokind", Datum::String(kind)),
             ("prosecdef", Datum::Bool(options.is_definer)),
             ("proleakproof", Datum::Bool(options.is_leakproof)),
             ("proisstrict", Datum::Bool(options.is_strict)),
@@ -312,7 +355,10 @@ pub(super) fn routines(ctx: &BuiltinCtx<'_>, table: &mut Table) {
                 value
             }
         };
-        let is_sql = function.language == Language::Sql;
+        let (is_sql, routine_type) = (
+            function.language == Language::Sql,
+            function.kind.name().to_uppercase(),
+        );
         table.add(&[
             ("specific_catalog", Datum::String(ctx.database)),
             ("specific_schema", Datum::String(&schema.name)),
@@ -322,7 +368,10 @@ pub(super) fn routines(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             ("routine_name", Datum::String(&function.name)),
             (
                 "routine_type",
-                Datum::String(&function.kind.name().to_uppercase()),
+                match function.as_aggregate() {
+                    Some(_) => Datum::Null,
+                    None => Datum::String(&routine_type),
+                },
             ),
             ("data_type", of_function(Datum::String(&ty.data_type))),
             ("type_udt_catalog", of_function(Datum::String(ctx.database))),

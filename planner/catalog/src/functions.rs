@@ -34,6 +34,26 @@ pub enum RoutineKind {
     #[default]
     Function,
     Procedure,
+    /// Its body is empty.
+    Aggregate(Box<Aggregate>),
+}
+
+/// An aggregate gives each row to its transition function, together with the state so far.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Aggregate {
+    pub state: TypeRef,
+    /// The text of the first state.
+    pub initial: Option<String>,
+    pub transition: SupportFunction,
+    pub finish: Option<SupportFunction>,
+    /// FINALFUNC_EXTRA: the final function also gets a NULL for each argument.
+    pub passes_extra: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum SupportFunction {
+    User(GlobalId),
+    Builtin { name: String, is_strict: bool },
 }
 
 /// Append only.
@@ -166,6 +186,7 @@ impl RoutineKind {
         match self {
             RoutineKind::Function => "function",
             RoutineKind::Procedure => "procedure",
+            RoutineKind::Aggregate(_) => "aggregate",
         }
     }
 }
@@ -182,6 +203,23 @@ impl Language {
 impl UserFunction {
     pub fn is_procedure(&self) -> bool {
         self.kind == RoutineKind::Procedure
+    }
+
+    pub fn as_aggregate(&self) -> Option<&Aggregate> {
+        match &self.kind {
+            RoutineKind::Aggregate(aggregate) => Some(aggregate),
+            RoutineKind::Function | RoutineKind::Procedure => None,
+        }
+    }
+
+    /// The functions of users of which an aggregate is made.
+    pub fn support_functions(&self) -> impl Iterator<Item = GlobalId> {
+        let all = (self.as_aggregate().into_iter())
+            .flat_map(|of| [&of.transition].into_iter().chain(&of.finish));
+        all.filter_map(|function| match function {
+            SupportFunction::User(id) => Some(*id),
+            SupportFunction::Builtin { .. } => None,
+        })
     }
 
     /// Whether the definition has nothing that only feature level 4 can store.
@@ -212,9 +250,14 @@ impl UserFunction {
         self.inputs().map(|p| &p.ty)
     }
 
-    /// The types of all parameters and of the result.
+    /// The types of all parameters, of the result, and of an aggregate's state.
     pub fn types(&self) -> impl Iterator<Item = &TypeRef> {
-        self.parameters.iter().map(|p| &p.ty).chain([&self.returns])
+        let state = self.as_aggregate().map(|aggregate| &aggregate.state);
+        self.parameters
+            .iter()
+            .map(|p| &p.ty)
+            .chain([&self.returns])
+            .chain(state)
     }
 }
 

@@ -203,7 +203,7 @@ fn with_definition(ty: &UserType, newer: &SqlType) -> Option<UserType> {
 }
 
 impl Item {
-    fn columns_mut(&mut self) -> Option<&mut Vec<Column>> {
+    pub fn columns_mut(&mut self) -> Option<&mut Vec<Column>> {
         match &mut self.kind {
             ItemKind::Table(table) => Some(&mut table.columns),
             ItemKind::View(view) => Some(&mut view.columns),

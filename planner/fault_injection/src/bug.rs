@@ -325,4 +325,24 @@ bugs! {
     NoFallbackToLog = "h177",
     /// A load leaves no notes of the keys that its rows refer to.
     LoadLeavesNoKeyNotes = "h178",
+    /// The calls of a stage are made twice.
+    StageRepeats = "h179",
+    /// A rollback to a savepoint keeps the events of deferred triggers.
+    RollbackKeepsEvents = "h180",
+    /// `WHEN OTHERS` catches the server's conflicts.
+    HandlersCatchConflicts = "h181",
+    /// The reads of a routine are forgotten when it returns to its caller.
+    CallForgetsReads = "h182",
+    /// A statement reads the rows that its routines have written.
+    StatementSeesItsCalls = "h183",
+    /// A change of triggers leaves the version of their table as it is.
+    TriggersKeepVersion = "h184",
+    /// The queries of a maintained routine run even if it does not reach them.
+    RoutineQueriesUnguarded = "h185",
+    /// A call of a maintained routine has only the fuel that earlier calls have left.
+    FuelSharedByCalls = "h186",
+    /// The plans of a routine are reused for another role.
+    RoutinePlansSharedByRoles = "h187",
+    /// Expiry fires triggers as a superuser.
+    ExpiryFiresAsSuperuser = "h187e",
 }

@@ -172,6 +172,23 @@ pub enum Activity {
     Rollback,
 }
 
+impl Program {
+    /// Replaces the destination of each jump, and the address of each handler.
+    pub fn redirect(&mut self, new: impl Fn(Address) -> Address) {
+        for (instruction, _) in &mut self.instructions {
+            if let Instruction::Jump(to)
+            | Instruction::JumpUnless { to, .. }
+            | Instruction::Next { otherwise: to, .. } = instruction
+            {
+                *to = new(*to);
+            }
+        }
+        for handler in self.handlers.iter_mut().flatten() {
+            handler.address = new(handler.address);
+        }
+    }
+}
+
 impl Place {
     /// The line of CONTEXT for this place in a routine.
     pub fn describe(self, routine: &str) -> String {

@@ -81,6 +81,8 @@ pub enum Unmaterializable {
     SequenceNumber {
         sequence: Option<u32>,
     },
+    /// `clock_timestamp()` in a routine: the time at which the statement or the expression begins.
+    Clock,
 }
 
 /// The bit that distinguishes the second draw of [`Unmaterializable::Random`]: a UUID needs more

@@ -16,17 +16,24 @@
 
 use crate::hir::{Hir, HirScalar};
 use crate::mir::expr;
+use crate::statement::stages::{calls_routines, expr_asks};
 use plan::{Func, ScalarExpr};
-use repr::SqlType;
+use repr::{SqlError, SqlType};
 
 /// The conditions under which an operand is evaluated, over the columns of the input. None of them
 /// is ever NULL.
-#[derive(Default)]
 pub(super) struct SubqueryGuard {
     conditions: Vec<ScalarExpr>,
 }
 
 impl SubqueryGuard {
+    /// For an expression in a subquery whose own guard is this column, if it has one.
+    pub(super) fn inside(guard: Option<usize>) -> SubqueryGuard {
+        SubqueryGuard {
+            conditions: Vec::from_iter(guard.map(ScalarExpr::Column)),
+        }
+    }
+
     pub(super) fn len(&self) -> usize {
         self.conditions.len()
     }
@@ -43,15 +50,26 @@ impl SubqueryGuard {
     }
 
     /// Whether a row has to evaluate the subquery; `None` if all may.
-    pub(super) fn of(&self, subquery: &Hir) -> Option<ScalarExpr> {
-        let is_needed = !self.conditions.is_empty() && can_fail(subquery);
-        is_needed.then(|| expr::and(self.conditions.clone()))
+    pub(super) fn of(&self, subquery: &Hir) -> Result<Option<ScalarExpr>, SqlError> {
+        // The guard is a copy of its conditions, which would repeat their calls.
+        let (calling, conditions): (Vec<_>, Vec<_>) =
+            self.conditions.iter().cloned().partition(expr_asks);
+        let has_calls = calls_routines(subquery);
+        if has_calls && !calling.is_empty() {
+            return Err(SqlError::unsupported(
+                "a volatile function in a subquery whose condition calls another one",
+                "Call the function without a subquery.",
+            ));
+        }
+        // Without a row that needs it, a subquery must not call routines either.
+        let is_needed = has_calls || !conditions.is_empty() && can_fail(subquery);
+        Ok(is_needed.then(|| expr::and(conditions)))
     }
 }
 
 /// The test that an operand of the function has to pass for the later ones to be evaluated; `None`
 /// if they always are.
-pub(super) fn short_circuit_test(func: Func) -> Option<&'static str> {
+pub(crate) fn short_circuit_test(func: Func) -> Option<&'static str> {
     if expr::is_and(func) {
         Some("is_not_false")
     } else if expr::is_or(func) {

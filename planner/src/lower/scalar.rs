@@ -42,7 +42,12 @@ impl Lower {
         outer: &Outer,
     ) -> Result<ScalarExpr, SqlError> {
         fold_nulls(&mut scalar);
-        self.folded_scalar(scalar, input, outer, &mut SubqueryGuard::default())
+        self.folded_scalar(
+            scalar,
+            input,
+            outer,
+            &mut SubqueryGuard::inside(outer.guard),
+        )
     }
 
     fn folded_scalar(
@@ -130,7 +135,7 @@ impl Lower {
         outer: &Outer,
         guard: &SubqueryGuard,
     ) -> Result<ScalarExpr, SqlError> {
-        let correlation = self.correlate(&relation, input, outer, guard.of(&relation));
+        let correlation = self.correlate(&relation, input, outer, guard.of(&relation)?);
         let sub = self.relation(relation, &correlation.outer)?;
         let n = correlation.columns.len();
         let present = sub.project((0..n).collect()).distinct();
@@ -162,7 +167,7 @@ impl Lower {
         let single = relation.at_most_one_row();
         let complete = matches!(&relation, Hir::Reduce { global: true, .. })
             || matches!(&relation, Hir::Project { input, .. } if always_one_row(input));
-        let correlation = self.correlate(&relation, input, outer, guard.of(&relation));
+        let correlation = self.correlate(&relation, input, outer, guard.of(&relation)?);
         let n = correlation.columns.len();
         let sub = self.relation(relation, &correlation.outer)?;
         let mut defaults = vec![ScalarExpr::null(ty.clone())];

@@ -191,7 +191,7 @@ fn by_text(func: Func) -> Option<Func> {
         name if name.ends_with("_privilege") || name == "role_membership" => {
             Func::by_name("has_privilege")
         }
-        "acldefault" => Func::by_name("no_such_object"),
+        "acldefault" | "trigger_definition" => Func::by_name("no_such_object"),
         "pg_get_expr_ext" => Func::by_name("pg_get_expr"),
         _ => None,
     }
@@ -202,7 +202,7 @@ mod tests {
     use super::*;
 
     /// Functions that the first release did not have.
-    const ABOVE_LEVEL_0: [&str; 95] = [
+    const ABOVE_LEVEL_0: [&str; 94] = [
         "advisory_lock_int4",
         "advisory_lock_int8",
         "all_texticlike",
@@ -282,7 +282,6 @@ mod tests {
         "similar_to_escape",
         "text_format_array",
         "textsimilarsubstr",
-        "trigger_definition",
         "unaccent",
         "unaccent_dict",
         "unicode_is_normalized",

@@ -45,6 +45,12 @@ pub enum DdlPlan {
         owner: RoleId,
         notices: Vec<Notice>,
     },
+    /// CREATE DATABASE with a TEMPLATE that is not empty.
+    CopyDatabase {
+        name: String,
+        owner: RoleId,
+        template: repr::DatabaseId,
+    },
     CreateDatabase {
         name: String,
         owner: RoleId,
@@ -421,6 +427,7 @@ impl DdlPlan {
             | DdlPlan::Function(_)
             | DdlPlan::AlterSchema { .. } => planning,
             DdlPlan::CreateTableFromPrepared { .. }
+            | DdlPlan::CopyDatabase { .. }
             | DdlPlan::Lock { .. }
             | DdlPlan::Ingest(_)
             | DdlPlan::CreateSink(_) => once,

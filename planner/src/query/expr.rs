@@ -67,7 +67,7 @@ fn expr_unguarded(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, expr: &Expr) -> Result<
                 return Ok(argument);
             }
             if let Value::Placeholder(name) = &value.value
-                && let Some(variable) = variable::numbered(qcx, name)?
+                && let Some(variable) = variable::numbered(qcx, ctx, name)?
             {
                 return Ok(variable);
             }
@@ -163,7 +163,7 @@ fn identifier(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, ident: &Ident) -> Result<Ty
         }
     }
     if let Some((place, column)) = found {
-        let variable = variable::instead_of_column(qcx, std::slice::from_ref(&name));
+        let variable = variable::instead_of_column(qcx, ctx, std::slice::from_ref(&name));
         if let Some(value) = variable.map_err(|e| e.at(at))? {
             return Ok(value.at(at));
         }
@@ -188,7 +188,7 @@ fn identifier(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, ident: &Ident) -> Result<Ty
     if let Some(value) = argument_named(qcx, ctx, std::slice::from_ref(&name))? {
         return Ok(value.at(at));
     }
-    if let Some(value) = variable::variable(qcx, std::slice::from_ref(&name))? {
+    if let Some(value) = variable::variable(qcx, ctx, std::slice::from_ref(&name))? {
         return Ok(value.at(at));
     }
     if ident.quote_style.is_none()
@@ -266,7 +266,7 @@ pub(super) fn record_variable(
         return Ok(None);
     }
     let names = Vec::from_iter(name.0.iter().filter_map(|part| part.as_ident()).map(fold));
-    Ok(variable::variable(qcx, &names)?.filter(|value| value.ty.fields().is_some()))
+    Ok(variable::variable(qcx, ctx, &names)?.filter(|value| value.ty.fields().is_some()))
 }
 
 /// Expands `name.*` in `ROW(...)`.
@@ -275,6 +275,9 @@ pub(super) fn fields_of(
     ctx: &Ctx<'_>,
     name: &ObjectName,
 ) -> Result<Vec<Typed>, SqlError> {
+    if let Some(record) = record_variable(qcx, ctx, name)? {
+        return super::inline::result::fields(&record);
+    }
     let (place, columns, at) = columns_of(qcx, ctx, name)?;
     let columns = columns.into_iter();
     Ok(columns
@@ -334,22 +337,21 @@ fn compound(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, parts: &[Ident]) -> Result<Ty
         }
     };
     for place in ctx.places() {
-        let NameScope { ctx, level, .. } = place;
-        match ctx.scope.resolve_qualified(schema, relation, name) {
+        match place.ctx.scope.resolve_qualified(schema, relation, name) {
             Ok(Some(index)) => {
                 if let Some(value) =
-                    variable::instead_of_column(qcx, &names).map_err(|e| e.at(at))?
+                    variable::instead_of_column(qcx, ctx, &names).map_err(|e| e.at(at))?
                 {
                     return Ok(value.at(at));
                 }
-                mention_column(qcx, ctx.scope, index, parts);
-                return Ok(plan_column(ctx, level, index, at));
+                mention_column(qcx, place.ctx.scope, index, parts);
+                return Ok(plan_column(place.ctx, place.level, index, at));
             }
             Ok(None) => {}
             Err(error) => {
                 let system =
                     system_column::system_column_of(qcx, place, (schema, relation), name, at)?;
-                let variable = || variable::variable(qcx, &names).ok().flatten();
+                let variable = || variable::variable(qcx, ctx, &names).ok().flatten();
                 return system.or_else(variable).ok_or_else(|| error.at(at));
             }
         }
@@ -357,7 +359,7 @@ fn compound(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, parts: &[Ident]) -> Result<Ty
     if let Some(value) = argument_named(qcx, ctx, &names)? {
         return Ok(value.at(at));
     }
-    if let Some(value) = variable::variable(qcx, &names)? {
+    if let Some(value) = variable::variable(qcx, ctx, &names)? {
         return Ok(value.at(at));
     }
     let message = format!("missing FROM-clause entry for table \"{relation}\"");
@@ -710,7 +712,7 @@ pub(super) fn unnested(mut expr: &Expr) -> &Expr {
     expr
 }
 
-pub(super) fn not(expr: HirScalar) -> HirScalar {
+pub(crate) fn not(expr: HirScalar) -> HirScalar {
     HirScalar::call("not", vec![expr], SqlType::Bool)
 }
 

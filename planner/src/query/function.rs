@@ -5,7 +5,7 @@ mod enum_fn;
 mod hypothetical;
 pub(crate) mod lock_fn;
 mod min_by;
-mod null_treatment;
+pub(super) mod null_treatment;
 pub(super) mod populate;
 mod regression;
 pub(crate) mod sequence_fn;
@@ -152,15 +152,7 @@ pub(super) fn function(
         return with_variadic(qcx, ctx, &name, first, array, at);
     }
     if func::is_aggregate(&name) || super::expr::json::is_json_aggregate(&name) {
-        let mut order_by: &[OrderByExpr] = &[];
-        for clause in list.iter().flat_map(|l| &l.clauses) {
-            match clause {
-                FunctionArgumentClause::OrderBy(terms) => order_by = terms,
-                _ => return Err(unsupported_feature("this clause of an aggregate").at(at)),
-            }
-        }
-        let filter = function.filter.as_deref();
-        return aggregate(qcx, ctx, name, args, distinct, order_by, filter, at);
+        return aggregate(qcx, ctx, name, args, &AggregateClauses::of(function, at)?);
     }
     if func::is_window_function(&name) {
         let message = format!("window function {name} requires an OVER clause");
@@ -332,39 +324,91 @@ pub(super) fn function_args(
     Ok(typed)
 }
 
-#[allow(clippy::too_many_arguments)]
-fn aggregate(
-    qcx: &QueryContext<'_>,
-    ctx: &Ctx<'_>,
-    name: String,
-    args: &[FunctionArg],
-    distinct: bool,
-    order_by: &[OrderByExpr],
-    filter: Option<&Expr>,
+/// The parts of an aggregate's call that choose and order its rows.
+pub(super) struct AggregateClauses<'a> {
+    pub distinct: bool,
+    order_by: &'a [OrderByExpr],
+    filter: Option<&'a Expr>,
     at: usize,
-) -> Result<Typed, SqlError> {
-    if !ctx.aggregates {
-        if ctx.clause != ARGUMENT && ctx.env.outer.is_some() {
-            let inner = Ctx::new(ctx.scope, ctx.env, ARGUMENT);
-            refuse_outer_aggregate(
-                &function_args(qcx, &inner, args).unwrap_or_default(),
-                None,
-                at,
-            )?;
+}
+
+type SortKeys = Vec<(Typed, ColumnOrder)>;
+
+impl<'a> AggregateClauses<'a> {
+    pub fn of(function: &'a Function, at: usize) -> Result<Self, SqlError> {
+        let mut clauses = AggregateClauses {
+            distinct: false,
+            order_by: &[],
+            filter: function.filter.as_deref(),
+            at,
+        };
+        if let FunctionArguments::List(list) = &function.args {
+            clauses.distinct = list.duplicate_treatment == Some(DuplicateTreatment::Distinct);
+            for clause in &list.clauses {
+                match clause {
+                    FunctionArgumentClause::OrderBy(terms) => clauses.order_by = terms,
+                    _ => return Err(unsupported_feature("this clause of an aggregate").at(at)),
+                }
+            }
         }
-        let message = format!("aggregate functions are not allowed in {}", ctx.clause);
-        return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(at));
+        Ok(clauses)
     }
-    let inner = Ctx {
+
+    /// The sort keys and the filter. `shows_order`: the result depends on the order of the rows.
+    pub fn plan(
+        &self,
+        qcx: &QueryContext<'_>,
+        ctx: &Ctx<'_>,
+        args: &[Typed],
+        shows_order: bool,
+    ) -> Result<(SortKeys, Option<HirScalar>), SqlError> {
+        let (inner, of_filter) = (per_row(ctx, ARGUMENT), per_row(ctx, "FILTER"));
+        let filter = self
+            .filter
+            .map(|f| expr::boolean(qcx, &of_filter, f, "FILTER"))
+            .transpose()?;
+        refuse_outer_aggregate(args, filter.as_ref(), self.at)?;
+        ctx.aggregated.set(true);
+        if self.distinct {
+            for arg in args {
+                check_equality(&arg.ty, arg.position)?;
+            }
+        }
+        let mut keys = aggregate_order(qcx, &inner, args, self.distinct, self.order_by)?;
+        if keys.is_empty() && !self.distinct && shows_order {
+            // Several collections of one query belong together.
+            let order = if ctx.scope.order.is_empty() {
+                ctx.scope.by_keys()
+            } else {
+                ctx.scope.order.clone()
+            };
+            let order = order.into_iter();
+            keys.extend(order.map(|key| (plan_column(&inner, 0, key.column, self.at), key)));
+        }
+        Ok((keys, filter))
+    }
+}
+
+/// The context of a part of an aggregate's call, which is evaluated for each row.
+fn per_row<'e>(ctx: &Ctx<'e>, clause: &'static str) -> Ctx<'e> {
+    Ctx {
         aggregates: false,
         aggregated: Default::default(),
         table_functions: false,
-        clause: ARGUMENT,
+        clause,
         windows: Windows::Refused,
         seen: Default::default(),
         ..*ctx
-    };
-    let nested = |e: SqlError| match e.sqlstate {
+    }
+}
+
+/// Plans the arguments of the aggregate at this position.
+pub(super) fn in_arguments<T>(
+    ctx: &Ctx<'_>,
+    at: usize,
+    plan: impl FnOnce(&Ctx<'_>) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
+    plan(&per_row(ctx, ARGUMENT)).map_err(|e| match e.sqlstate {
         SqlState::GROUPING_ERROR if e.cause == Some(Cause::WindowInAggregate) => e,
         SqlState::GROUPING_ERROR => SqlError::new(
             SqlState::GROUPING_ERROR,
@@ -372,7 +416,34 @@ fn aggregate(
         )
         .at(e.position.unwrap_or(at)),
         _ => e,
-    };
+    })
+}
+
+pub(super) fn check_allows_aggregates(ctx: &Ctx<'_>, at: usize) -> Result<(), SqlError> {
+    if ctx.aggregates {
+        return Ok(());
+    }
+    let message = format!("aggregate functions are not allowed in {}", ctx.clause);
+    Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(at))
+}
+
+fn aggregate(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    name: String,
+    args: &[FunctionArg],
+    clauses: &AggregateClauses<'_>,
+) -> Result<Typed, SqlError> {
+    let (distinct, at) = (clauses.distinct, clauses.at);
+    if !ctx.aggregates && ctx.clause != ARGUMENT && ctx.env.outer.is_some() {
+        let inner = Ctx::new(ctx.scope, ctx.env, ARGUMENT);
+        refuse_outer_aggregate(
+            &function_args(qcx, &inner, args).unwrap_or_default(),
+            None,
+            at,
+        )?;
+    }
+    check_allows_aggregates(ctx, at)?;
     let star = matches!(args, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]);
     if star && name != "count" {
         return Err(func::no_function(&name, &[], at));
@@ -386,35 +457,9 @@ fn aggregate(
     let args = if star {
         vec![]
     } else {
-        function_args(qcx, &inner, args).map_err(nested)?
+        in_arguments(ctx, at, |inner| function_args(qcx, inner, args))?
     };
-    let of_filter = Ctx {
-        clause: "FILTER",
-        aggregated: Default::default(),
-        seen: Default::default(),
-        ..inner
-    };
-    let filter = filter
-        .map(|f| expr::boolean(qcx, &of_filter, f, "FILTER"))
-        .transpose()?;
-    refuse_outer_aggregate(&args, filter.as_ref(), at)?;
-    ctx.aggregated.set(true);
-    if distinct {
-        for arg in &args {
-            check_equality(&arg.ty, arg.position)?;
-        }
-    }
-    let mut keys = aggregate_order(qcx, &inner, &args, distinct, order_by)?;
-    if keys.is_empty() && !distinct && is_collector(&name) {
-        // Several collections of one query belong together.
-        let order = if ctx.scope.order.is_empty() {
-            ctx.scope.by_keys()
-        } else {
-            ctx.scope.order.clone()
-        };
-        let order = order.into_iter();
-        keys.extend(order.map(|key| (plan_column(&inner, 0, key.column, at), key)));
-    }
+    let (keys, filter) = clauses.plan(qcx, ctx, &args, is_collector(&name))?;
     if super::expr::json::is_json_aggregate(&name) {
         return json_aggregate(qcx, &name, args, distinct, keys, filter, at);
     }

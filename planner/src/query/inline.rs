@@ -11,6 +11,7 @@
 //! what it returns, and [`arguments`] puts the arguments in. A body that is not one query, or that
 //! would mean something else in the place of its call, runs as a [`routine`].
 
+mod aggregate;
 mod arguments;
 pub(crate) mod body;
 mod overload;
@@ -25,9 +26,9 @@ use super::from::{Item, alias_scope, in_lateral, rows_from};
 use super::function::table_function::table_call;
 use super::order::input::{as_source, number_rows};
 use super::select::project_set::no_table_function;
-use super::{Ctx, Env, PlannedQuery, QueryContext, as_relation, desc_scope};
+use super::{Ctx, Env, PlannedQuery, QueryContext, as_relation, concrete_outputs, desc_scope};
 use crate::hir::{ColumnRef, Hir, HirScalar};
-use crate::routine::Signature;
+use crate::routine::{Signature, ValueType};
 use crate::scope::{Scope, ScopeColumn, ascending};
 use crate::types::coerce::Typed;
 use catalog::functions::{TypeRef, UserFunction};
@@ -36,6 +37,7 @@ use plan::mir::ColumnOrder;
 use repr::Feature;
 use repr::{Datum, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::Arc;
 use syntax::ast::sql::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, TableAlias, TableFactor,
@@ -56,6 +58,10 @@ pub(crate) struct Inlining {
     frame: Option<(Arc<UserFunction>, Vec<Typed>)>,
     /// The routine whose body is planned as an expression.
     pub pure_routine: Option<Signature>,
+    /// Whether the plan is that of a dataflow, which cannot ask a session for the result of a call.
+    pub is_maintained: Cell<bool>,
+    /// The number of routines that were planned for the outermost call.
+    pub routines: Rc<Cell<usize>>,
 }
 
 impl Inlining {
@@ -119,6 +125,9 @@ pub(super) fn expression(
     let FunctionArguments::List(list) = &written.args else {
         return Ok(None);
     };
+    if let Some(value) = aggregate::call(qcx, ctx, written, list)? {
+        return Ok(Some(value));
+    }
     let Some(call) = overload::resolve(qcx, ctx, &written.name, &list.args, false)? else {
         return Ok(None);
     };
@@ -218,6 +227,30 @@ fn check_subquery(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, call: &Call) -> Result<
     Ok(())
 }
 
+/// The rows of a query as records, in one column.
+pub(crate) fn as_records(
+    qcx: &QueryContext<'_>,
+    planned: PlannedQuery,
+) -> Result<(PlannedQuery, ValueType), SqlError> {
+    let arity = planned.arity;
+    let (hir, scope) = as_source(concrete_outputs(qcx, planned)?)?;
+    let type_of = |at: usize| scope.columns[at].ty.ty.clone();
+    let values = (0..arity)
+        .map(|at| Typed::new(HirScalar::column(at), type_of(at)).named(scope.names_of(at)));
+    let values = Vec::from_iter(values);
+    let names = scope.columns.iter().map(|column| column.name.clone());
+    let ty = ValueType::record(names.zip(values.iter().map(ValueType::of_value)));
+    let order = scope
+        .order
+        .iter()
+        .map(|key| (*key, type_of(key.column)))
+        .collect();
+    Ok((
+        selected(hir, order, vec![ty.value(expr::record(values)?.expr)]),
+        ty,
+    ))
+}
+
 /// The query of these values over sorted rows.
 fn selected(hir: Hir, order: Vec<(ColumnOrder, SqlType)>, values: Vec<Typed>) -> PlannedQuery {
     let (width, arity) = (hir.arity(), values.len());
@@ -302,6 +335,8 @@ pub(super) fn from_item(
                     ..value
                 },
             }
+        } else if !in_order && let Some(rows) = routine::maintained_rows(qcx, &call, columns)? {
+            beside_caller(rows)
         } else {
             let inlined = || inlined_rows(qcx, &ctx, &call, in_order, with_ordinality);
             match routine::unless_inlined(qcx, &ctx, &call, columns, inlined)? {
@@ -328,16 +363,20 @@ fn inlined_rows(
 ) -> Result<BodyPlan, SqlError> {
     let rows = body::plan(qcx, call, in_order)?;
     check_subquery(qcx, ctx, call)?;
-    let mut rows = arguments::into_rows(rows, call);
+    let rows = arguments::into_rows(rows, call);
     if with_ordinality {
         return elements(qcx, collected(qcx, rows)?, true);
     }
-    // The body replaces `ctx`, which has no columns, so outer columns are one level nearer.
+    Ok(beside_caller(rows))
+}
+
+/// A FROM item replaces the scope of its call, which has no columns, so outer columns are one level nearer.
+fn beside_caller(mut rows: BodyPlan) -> BodyPlan {
     rows.hir.map_outer_columns(&mut |c| ColumnRef {
         level: c.level - 1,
         ..c
     });
-    Ok(rows)
+    rows
 }
 
 fn refuse_rows_from(qcx: &QueryContext<'_>, args: &[FunctionArg]) -> Result<(), SqlError> {

@@ -36,8 +36,9 @@ pub struct Mentions {
     pub inlined_fields: BTreeSet<(GlobalId, i16)>,
     /// The types and sequences that they name.
     pub inlined_objects: BTreeSet<GlobalId>,
-    /// The objects that string bodies name. Nobody has checked USAGE on their schemas yet.
-    pub looked_up: Vec<GlobalId>,
+    /// The objects that string bodies name, each with its [definer](CallMention::definer). Nobody has
+    /// checked USAGE on their schemas yet.
+    pub looked_up: Vec<(GlobalId, Option<GlobalId>)>,
     /// An alias gives names to columns of these relations by their places.
     pub counted: BTreeSet<usize>,
     joined: Vec<JoinedColumn>,
@@ -62,6 +63,8 @@ pub struct CallMention {
     pub place: Range<usize>,
     /// Whether the function's name also serves as the name of a FROM item.
     pub names_item: bool,
+    /// The innermost SECURITY DEFINER function in whose body the name stands.
+    pub definer: Option<GlobalId>,
 }
 
 /// The name of a field of a composite type.
@@ -95,6 +98,8 @@ pub struct RelationMention {
     pub place: Range<usize>,
     /// If set, only the alias can qualify the relation's columns.
     pub has_alias: bool,
+    /// As [`CallMention::definer`].
+    pub definer: Option<GlobalId>,
     name: Option<Rc<RelationName>>,
 }
 
@@ -175,18 +180,24 @@ impl Mentions {
     pub(crate) fn look_up_own_names(&mut self) {
         let relations = self.relations.iter().filter(|of| !of.place.is_empty());
         let calls = self.calls.iter().filter(|call| !call.place.is_empty());
-        self.looked_up
-            .extend(relations.map(|of| of.id).chain(calls.map(|call| call.id)));
-        self.looked_up.extend(self.types.iter().map(|ty| ty.id));
-        self.looked_up.extend(&self.sequences);
+        let named = relations.map(|of| of.id).chain(calls.map(|call| call.id));
+        let named = named
+            .chain(self.types.iter().map(|ty| ty.id))
+            .chain(self.sequences.iter().copied());
+        self.looked_up.extend(named.map(|id| (id, None)));
+    }
+
+    /// Records that the text is the body of this SECURITY DEFINER function.
+    pub(crate) fn set_definer(&mut self, function: GlobalId) {
+        let definers = (self.relations.iter_mut().map(|of| &mut of.definer))
+            .chain(self.calls.iter_mut().map(|call| &mut call.definer))
+            .chain(self.looked_up.iter_mut().map(|(_, definer)| definer));
+        definers.for_each(|definer| *definer = definer.or(Some(function)));
     }
 
     /// The relations that the bodies of a query's functions read.
-    pub(crate) fn inlined_relations(&self) -> impl Iterator<Item = GlobalId> {
-        self.relations
-            .iter()
-            .filter(|of| of.place.is_empty())
-            .map(|of| of.id)
+    pub(crate) fn inlined_relations(&self) -> impl Iterator<Item = &RelationMention> {
+        self.relations.iter().filter(|of| of.place.is_empty())
     }
 
     /// Whether a column of a relation is named.
@@ -239,6 +250,13 @@ pub(crate) fn note_type(qcx: &QueryContext<'_>, name: &Name, id: GlobalId, full_
     if let Some(mentions) = &qcx.mentions {
         let place = start..end;
         mentions.borrow_mut().types.push(TypeMention { id, place });
+    }
+}
+
+/// Notes a type or a relation that a routine's body names in a declaration.
+pub(crate) fn mention_object(qcx: &QueryContext<'_>, id: GlobalId) {
+    if let Some(mentions) = &qcx.mentions {
+        mentions.borrow_mut().inlined_objects.insert(id);
     }
 }
 
@@ -318,6 +336,7 @@ pub(crate) fn mention_scope(
             id: origin.relation,
             place,
             has_alias,
+            definer: None,
             name: column.relation.clone(),
         });
     }

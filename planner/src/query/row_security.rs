@@ -63,11 +63,13 @@ impl Reader {
         }
     }
 
-    /// A function runs as the current user, also in a view.
+    /// A function runs as its definer, or else as the current user, also in a view.
     #[must_use]
-    pub fn in_function(&self) -> Reader {
+    pub fn in_function(&self, definer: Option<RoleId>) -> Reader {
+        let role = definer.unwrap_or(self.current_user);
         Reader {
-            role: self.current_user,
+            role,
+            current_user: role,
             ..self.clone()
         }
     }
@@ -179,6 +181,10 @@ impl<'a> RelationPolicies<'a> {
             let mut inner = QueryContext::of_stored(session).with_reader(Some(reader.clone()));
             inner.depth.set(qcx.depth.get());
             inner.any_time.set(qcx.any_time.get());
+            inner
+                .inlining
+                .is_maintained
+                .set(qcx.inlining.is_maintained.get());
             inner.count_calls_from(qcx);
             let condition = plan_condition(&mut inner, sql, scope)?;
             qcx.count_calls_from(&inner);

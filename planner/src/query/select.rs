@@ -71,7 +71,7 @@ fn plan_clauses(
     let locks = locking::own_locks(qcx);
     let in_order = in_order && order_by.is_empty();
     let mut breaks_ties = !order_by.is_empty() && expands_rows(select);
-    let is_observed = in_order || breaks_ties || observes_order(select);
+    let is_observed = in_order || breaks_ties || observes_order(qcx.session.catalog, select);
     let outside = qcx.keeps_order.replace(is_observed);
     let from = from::from(qcx, &select.from, env);
     qcx.keeps_order.set(outside);

@@ -13,7 +13,7 @@ mod statements;
 
 use super::{
     Binding, DeclaredAs, Expression, Operation, Purpose, Query, Routine, Signature, Source, Target,
-    TriggerValue, Typing, ValueType, VariableInfo,
+    TriggerValue, Typing, ValueType, VariableInfo, aggregate,
 };
 use crate::signature::described;
 use catalog::Catalog;
@@ -70,6 +70,20 @@ pub fn compile_do(body: &Body) -> Result<Routine> {
 }
 
 pub fn compile(catalog: &Catalog, function: &UserFunction, of: &Signature) -> Result<Routine> {
+    if let Some(aggregate) = function.as_aggregate() {
+        let mut routine = compile(
+            catalog,
+            &aggregate::as_function(catalog, function, aggregate),
+            of,
+        )?;
+        let program = Arc::make_mut(&mut routine.program);
+        program.name = format!("aggregate {}", described(catalog, function));
+        program
+            .instructions
+            .iter_mut()
+            .for_each(|(_, place)| place.activity = Activity::Nothing);
+        return Ok(routine);
+    }
     let name = match function.language {
         Language::Sql => format!("SQL function \"{}\"", function.name),
         Language::Plpgsql => format!("PL/pgSQL function {}", described(catalog, function)),

@@ -5,7 +5,9 @@
 
 use catalog::Catalog;
 use catalog::functions::{UserFunction, Volatility};
+use repr::GlobalId;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use syntax::parse::plpgsql::names_in;
 
 /// Statements and built-in functions that write, lock, wait, or give another value each time.
@@ -19,28 +21,38 @@ const NOTICES: [&str; 3] = ["info", "notice", "warning"];
 /// Whether two calls with equal arguments in one statement may do or return different things. The
 /// declaration of a STABLE or IMMUTABLE function is believed.
 pub fn has_effects(catalog: &Catalog, function: &UserFunction) -> bool {
-    let (mut waiting, mut seen) = (vec![function], BTreeSet::from([function.id]));
-    while let Some(function) = waiting.pop() {
-        if function.options.volatility != Volatility::Volatile {
+    let is_volatile = |of: &UserFunction| of.options.volatility == Volatility::Volatile;
+    let has_effect =
+        |name: &String| EFFECTS.split(' ').any(|word| word == name) || name.contains("advisory_");
+    let mut volatile = with_callees(catalog, [function.id], is_volatile).into_iter();
+    volatile.any(|of| names_in(&of.body.sql).map_or(true, |names| names.iter().any(has_effect)))
+}
+
+/// The functions and all that their bodies may call. The search ends at those that it must not `follow`.
+pub(crate) fn with_callees(
+    catalog: &Catalog,
+    functions: impl IntoIterator<Item = GlobalId>,
+    follow: impl Fn(&UserFunction) -> bool,
+) -> Vec<&Arc<UserFunction>> {
+    let (mut waiting, mut seen, mut found) = (Vec::from_iter(functions), BTreeSet::new(), vec![]);
+    while let Some(id) = waiting.pop() {
+        let Some(function) = catalog
+            .functions
+            .get(id)
+            .filter(|of| seen.insert(id) && follow(of))
+        else {
             continue;
-        }
-        let Ok(names) = names_in(&function.body.sql) else {
-            return true;
         };
-        let has_effect = |name: &String| {
-            EFFECTS.split(' ').any(|word| word == name) || name.contains("advisory_")
-        };
-        if names.iter().any(has_effect) {
-            return true;
-        }
-        let callees = names.iter().flat_map(|name| catalog.functions.named(name));
+        let names = names_in(&function.body.sql).unwrap_or_default();
+        let named = names.iter().flat_map(|name| catalog.functions.named(name));
         waiting.extend(
-            callees
-                .filter(|callee| seen.insert(callee.id))
-                .map(|callee| &**callee),
+            named
+                .map(|callee| callee.id)
+                .chain(function.support_functions()),
         );
+        found.push(function);
     }
-    false
+    found
 }
 
 /// Whether the body may send notices.

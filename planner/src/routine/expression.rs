@@ -7,7 +7,7 @@
 use super::convert::convert;
 use super::{
     Binding, DeclaredAs, Expression, Purpose, Query, Routine, RoutineScope, Source, Target,
-    TransitionTable, Typing, ValueType,
+    TransitionTable, Typing, ValueType, VariableAccess,
 };
 use crate::hir::HirScalar;
 use crate::lower::lower_scalar;
@@ -18,6 +18,7 @@ use crate::query::function::catalog_fn::text_form;
 use crate::query::inline::InlineMode;
 use crate::query::inline::body::select_list;
 use crate::query::inline::result::{fields, is_null};
+use crate::query::mentions::mention_object;
 use crate::query::select::locking::allow_locks;
 use crate::query::{QueryContext, numbered_field, root_untyped};
 use crate::session::SessionView;
@@ -112,7 +113,7 @@ impl CallScope<'_> {
                 "Write it as a statement with INTO.",
             ));
         };
-        self.enter(qcx, &query.bindings);
+        self.enter(qcx, &query.bindings, VariableAccess::Direct);
         qcx.set_clauses(query.parsed.clauses.clone());
         allow_locks(qcx);
         let planned = root_untyped(qcx, &statement.query)?;
@@ -142,15 +143,20 @@ impl CallScope<'_> {
         Ok((columns.collect(), direct.is_some()))
     }
 
-    fn enter(self, qcx: &QueryContext<'_>, bindings: &[Binding]) {
+    pub(super) fn enter(
+        self,
+        qcx: &QueryContext<'_>,
+        bindings: &[Binding],
+        access: VariableAccess,
+    ) {
         let scope = RoutineScope {
-            reads_directly: true,
+            access,
             ..self.routine.scope(bindings, self.types, self.tables)
         };
         qcx.set_params(ParamTypes::default().in_scope(Some(Arc::new(scope))));
     }
 
-    fn read(self, variable: Variable) -> Typed {
+    pub(super) fn read(self, variable: Variable) -> Typed {
         read_variable(variable, &self.types[variable as usize])
     }
 
@@ -255,7 +261,11 @@ impl CallScope<'_> {
             Purpose::ReturnedRow => unchanged(self.returned_row(qcx, value)?),
             Purpose::Declaration(variable, declared) => {
                 let ty = match declared {
-                    DeclaredAs::Written(written) => ValueType::declared(qcx.session, written)?,
+                    DeclaredAs::Written(written) => {
+                        let (ty, named) = ValueType::declared(qcx.session, written)?;
+                        named.into_iter().for_each(|id| mention_object(qcx, id));
+                        ty
+                    }
                     DeclaredAs::Like(like) => self.part(like)?.1,
                 };
                 let (expr, own) = self.whole(qcx, value, *variable, &ty)?;
@@ -272,7 +282,7 @@ impl CallScope<'_> {
                 Ok((expr, own.map(|ty| (variable, ty))))
             }
             Purpose::Assignment(target) => {
-                self.enter(qcx, &target.bindings);
+                self.enter(qcx, &target.bindings, VariableAccess::Direct);
                 let (before, ty) = (
                     self.read(target.variable),
                     &self.types[target.variable as usize],
@@ -357,7 +367,7 @@ impl CallScope<'_> {
     }
 
     /// A row of RETURN QUERY, or of an SQL function's last statement, as the routine's result.
-    fn returned_row(self, qcx: &QueryContext<'_>, row: Typed) -> Result<HirScalar> {
+    pub(super) fn returned_row(self, qcx: &QueryContext<'_>, row: Typed) -> Result<HirScalar> {
         let (to, columns) = (&self.types[RESULT as usize], fields(&row)?);
         let wanted = Vec::from_iter(to.fields());
         let is_record = |column: &Typed| column.ty.fields().is_some();

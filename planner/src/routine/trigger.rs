@@ -1,5 +1,6 @@
 //! The triggers that one statement may fire on one table.
 
+use super::pure::SetForm;
 use super::{Signature, TriggerValue, ValueType, compile, pure};
 use crate::hir::HirScalar;
 use crate::lower::lower_scalar;
@@ -44,7 +45,7 @@ pub struct PlannedTrigger {
 pub struct FiringMode {
     /// `session_replication_role` is `replica`, and in effect.
     pub is_replica: bool,
-    /// Triggers run as the owner of their table, because the session is the server's own.
+    /// Triggers run as the owner of their table, not as the session's role.
     pub as_owner: bool,
 }
 
@@ -115,11 +116,14 @@ impl TableTriggers {
 
     /// Whether the session runs a trigger before the statement has ended.
     pub fn call_before(&self) -> bool {
-        let others = [(Timing::Before, false), (Timing::InsteadOf, true)];
         self.call_by_row()
-            || others
-                .iter()
-                .any(|&(timing, is_for_rows)| self.of(timing, is_for_rows).next().is_some())
+            || self.replace_writes()
+            || self.of(Timing::Before, false).next().is_some()
+    }
+
+    /// Whether INSTEAD OF triggers take the rows.
+    pub fn replace_writes(&self) -> bool {
+        self.of(Timing::InsteadOf, true).next().is_some()
     }
 
     pub fn call_after(&self) -> bool {
@@ -234,7 +238,7 @@ fn pure_body(
     let routine = compile(catalog, function, &signature).ok()?;
     let mut qcx = QueryContext::new(session, ParamTypes::default());
     qcx.inlining.mode = InlineMode::Statement;
-    let pure = pure::plan_compiled(&qcx, function, &signature, &routine)?;
+    let pure = pure::plan_compiled(&qcx, function, &signature, &routine, SetForm::Array).ok()?;
     session.guard().ok()?.check_needs(&qcx.take_needs()).ok()?;
     let (types, row): (_, &ValueType) = (item_desc(table)?.types, &signature.result);
     let record = |first: usize| {

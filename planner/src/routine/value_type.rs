@@ -12,7 +12,7 @@ use repr::{GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use serde::{Deserialize, Serialize};
 use syntax::ast::FunctionType;
 use syntax::ast::plpgsql::VariableType;
-use syntax::ast::sql::{ArrayElemTypeDef, DataType, ObjectName};
+use syntax::ast::sql::{ArrayElemTypeDef, DataType, Ident, ObjectName};
 use syntax::name::Name;
 use syntax::parse::fold;
 
@@ -104,24 +104,32 @@ impl ValueType {
         }
     }
 
-    /// Resolves the type in a declaration.
-    pub(super) fn declared(session: &SessionView<'_>, ty: &VariableType) -> Result<Self, SqlError> {
+    /// Resolves the type in a declaration. Also returns the user's type or relation that it names.
+    pub(super) fn declared(
+        session: &SessionView<'_>,
+        ty: &VariableType,
+    ) -> Result<(ValueType, Option<GlobalId>), SqlError> {
+        let of_column = |relation: &ObjectName, column: &Ident| {
+            let (row, id) = ValueType::of_name(session, relation)?;
+            Ok((row.column(&fold(column), relation)?, Some(id)))
+        };
         match ty {
-            VariableType::Named(FunctionType::Named(named)) => session
-                .declared_type(named)
-                .map(ValueType::from)
-                .or_else(|error| {
-                    let written = FunctionType::Named(named.clone());
-                    match session.type_ref(&written) {
-                        Ok(TypeRef::Record) => Ok(ValueType::unassigned()),
-                        Ok(TypeRef::Cursor) => Ok(SqlType::Text.into()),
-                        _ => ValueType::of_named_rows(session, named).ok_or(error),
-                    }
-                }),
-            VariableType::Named(FunctionType::OfColumn(relation, column)) => {
-                ValueType::of_name(session, relation)?.column(&fold(column), relation)
+            VariableType::Named(written @ FunctionType::Named(named)) => {
+                let reference = session.type_ref(written).ok();
+                let ty = session.declared_type(named).map(ValueType::from);
+                let ty = ty.or_else(|error| match reference {
+                    Some(TypeRef::Record) => Ok(ValueType::unassigned()),
+                    Some(TypeRef::Cursor) => Ok(SqlType::Text.into()),
+                    _ => ValueType::of_named_rows(session, named).ok_or(error),
+                });
+                Ok((ty?, reference.and_then(|of| of.object())))
             }
-            VariableType::RowOf(relation) => ValueType::of_name(session, relation),
+            VariableType::Named(FunctionType::OfColumn(relation, column)) => {
+                of_column(relation, column)
+            }
+            VariableType::RowOf(relation) => {
+                ValueType::of_name(session, relation).map(|(row, id)| (row, Some(id)))
+            }
             VariableType::TypeOf(name) => {
                 let mut relation = name.clone();
                 let column = relation.0.pop().filter(|_| !relation.0.is_empty());
@@ -129,7 +137,7 @@ impl ValueType {
                     let message = format!("variable \"{name}\" does not exist");
                     return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
                 };
-                ValueType::of_name(session, &relation)?.column(&fold(column), &relation)
+                of_column(&relation, column)
             }
         }
     }
@@ -141,29 +149,25 @@ impl ValueType {
                 let row = ValueType::of_named_rows(session, element)?;
                 Some(ValueType::from(row.ty.array_of()).named(row.names))
             }
-            DataType::Custom(name, _) => ValueType::of_name(session, name).ok(),
+            DataType::Custom(name, _) => ValueType::of_name(session, name).ok().map(|(row, _)| row),
             _ => None,
         }
     }
 
-    /// The rows of a relation, or a composite type.
-    fn of_name(session: &SessionView<'_>, name: &ObjectName) -> Result<ValueType, SqlError> {
+    /// The rows of a relation, or a composite type, with the id of that.
+    fn of_name(
+        session: &SessionView<'_>,
+        name: &ObjectName,
+    ) -> Result<(ValueType, GlobalId), SqlError> {
         let name = Name::new(name)?;
-        let composite = session
-            .find_type(&name)
-            .ok()
-            .flatten()
-            .map(|ty| ty.stored());
-        if let Some(composite @ SqlType::Composite(_)) = composite {
-            return Ok(composite.into());
+        if let Ok(Some(ty)) = session.find_type(&name)
+            && let composite @ SqlType::Composite(_) = ty.stored()
+        {
+            return Ok((composite.into(), ty.id));
         }
         let relation: Relation<'_> = session.resolve(&name)?;
-        let desc = relation.stored_desc()?;
-        Ok(ValueType::of_relation(
-            session.catalog,
-            relation.id(),
-            &desc,
-        ))
+        let (id, desc) = (relation.id(), relation.stored_desc()?);
+        Ok((ValueType::of_relation(session.catalog, id, &desc), id))
     }
 
     fn column(&self, name: &str, relation: &ObjectName) -> Result<ValueType, SqlError> {

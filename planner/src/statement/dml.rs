@@ -22,6 +22,7 @@ use crate::names::{Relation, item_desc, visible_columns};
 use crate::params::ParamTypes;
 use crate::plans::{DeletePlan, InsertPlan, Plan, UpdatePlan, WritePlan};
 use crate::query::expr::json::assign_part;
+use crate::query::expr::record::expand_stars;
 use crate::query::expr::subquery::row_subquery;
 use crate::query::function::sequence_fn;
 use crate::query::needs::watch_target;
@@ -223,6 +224,11 @@ pub(super) fn target_of<'a>(
                     shown: None,
                 })
             }
+            ItemKind::View(view)
+                if verb == "copy to" && session.catalog.has_instead_of(item.id, Event::Insert) =>
+            {
+                Ok(target_of_triggers(item, view))
+            }
             ItemKind::View(view) if let Some(event) = event_of(verb) => {
                 if session.catalog.has_instead_of(item.id, event) {
                     return Ok(target_of_triggers(item, view));
@@ -357,7 +363,9 @@ pub(super) fn insert(
                 (Hir::unit().map(row), vec![], vec![])
             }
             Some(query) => {
-                let shows_order = on_conflict.is_some() || insert.returning.is_some();
+                let has_triggers = !scx.session.catalog.triggers_of(target.item.id).is_empty();
+                let shows_order =
+                    on_conflict.is_some() || insert.returning.is_some() || has_triggers;
                 source_rows(scx, planner, &target, &columns, query, &idents, shows_order)?
             }
         };
@@ -491,13 +499,17 @@ fn values_rows(
 ) -> Result<Hir, SqlError> {
     let arity = target.desc.arity();
     let mut by_column: Vec<Vec<HirScalar>> = vec![vec![]; arity];
+    let rows = rows
+        .iter()
+        .map(|row| expand_stars(planner, row))
+        .collect::<Result<Vec<_>, _>>()?;
     let width = rows.first().map_or(0, |r| r.len());
     target.note_write(
         planner,
         Privileges::INSERT,
         &columns[..width.min(columns.len())],
     );
-    for row in rows {
+    for row in &rows {
         if row.len() != width {
             let at = row.first().map_or(0, |e| position(e.span()));
             let message = "VALUES lists must all be the same length";
@@ -506,7 +518,7 @@ fn values_rows(
         let extra = row.get(columns.len()).map_or(0, |e| position(e.span()));
         check_count(row.len(), columns.len(), named, extra)?;
         let mut values: Vec<Option<HirScalar>> = vec![None; arity];
-        for (column, expr) in columns.iter().zip(*row) {
+        for (column, expr) in columns.iter().zip(row.iter()) {
             if is_default(expr) || ignores(scx, target, *column)? {
                 continue;
             }
@@ -638,11 +650,10 @@ pub(crate) fn update(
         if returning.is_some() {
             outputs.extend(arity..width);
         }
-        let rows = hir.map(new).project(outputs);
-        let (mut rows, calls) = take_calls(rows, sequence_use)?;
         if joined {
-            rows = once_per_row(scx, &target, rows)?;
+            hir = once_per_row(scx, &target, hir, &all)?;
         }
+        let (rows, calls) = take_calls(hir.map(new).project(outputs), sequence_use)?;
         let policies = TargetPolicies::new(planner, &target)?;
         let rows = lower_with_ctes(planner, policies.search(rows, Some(PolicyCommand::Update))?)?;
         let sequences = calls.map(|calls| calls.lower(&rows.types())).transpose()?;
@@ -857,7 +868,7 @@ pub(super) fn delete(
                     conditions = predicate.into_conjuncts();
                     hir = hir.filter(conditions.clone());
                 }
-                hir = once_per_row(scx, &target, hir)?;
+                hir = once_per_row(scx, &target, hir, &all)?;
             }
             (Some(using), selection) => {
                 let exists = exists_from(planner, using, selection.as_ref(), &scope)?;
@@ -882,17 +893,23 @@ pub(super) fn delete(
 }
 
 /// Keeps one joined row per target row, so that a row with several matches is changed once. The
-/// target's columns come first in `rows`.
+/// target's columns come first in `rows`. The match with the least keys is kept, which is usually the one
+/// that PostgreSQL finds first.
 fn once_per_row(
     scx: &StatementContext<'_>,
     target: &Target<'_>,
     rows: Hir,
+    scope: &Scope,
 ) -> Result<Hir, SqlError> {
     let arity = target.desc.arity();
     let distinct = Hir::TopK {
         input: Box::new(rows),
         group_key: (0..arity).collect(),
-        order_key: vec![],
+        order_key: scope
+            .by_keys()
+            .into_iter()
+            .filter(|key| key.column >= arity)
+            .collect(),
         limit: Some(HirScalar::literal(Datum::Int64(1), SqlType::Int64)),
         offset: None,
     };

@@ -270,6 +270,7 @@ fn subscribed(
     planner: &QueryContext<'_>,
     relation: &SubscribeRelation,
 ) -> Result<(plan::Mir, repr::RelationDesc, Vec<ColumnOrder>), SqlError> {
+    planner.inlining.is_maintained.set(true);
     let (hir, desc, order_by) = match relation {
         SubscribeRelation::Name(name) => {
             let name = Name::new(name)?;

@@ -204,6 +204,13 @@ impl<'a> Authorizer<'a> {
     fn check_need(&self, need: &Need, columns: &Columns) -> Result<(), SqlError> {
         let catalog = self.catalog;
         let check = |rights| check_held(catalog, rights, need.relation, need.enough, columns);
+        if let Holder::Definer { maintained, .. } = need.by
+            && !(maintained.is_some() && self.rights.is_superuser)
+        {
+            let owner = catalog.role(need.by.role(catalog, self.role.id));
+            let owner = owner.ok_or_else(|| SqlError::internal("a function has no owner"))?;
+            return Authorizer::new(catalog, owner).check_need(&need.of_session(), columns);
+        }
         if need.enough == Privileges::USAGE {
             return self.check_schema_of(need.relation);
         }
@@ -224,11 +231,8 @@ impl<'a> Authorizer<'a> {
                 check(&self.rights)
             }
             // A maintained view's rows already exist, like a table's.
-            Holder::View {
-                maintained: Some(_),
-                ..
-            } if self.rights.is_superuser => Ok(()),
-            Holder::View { .. } => {
+            by if by.maintained().is_some() && self.rights.is_superuser => Ok(()),
+            Holder::View { .. } | Holder::Definer { .. } => {
                 let owner = need.by.role(catalog, self.role.id);
                 check(&catalog.rights_of(owner))
             }
@@ -458,7 +462,7 @@ impl<'a> Authorizer<'a> {
             // CREATE on the database was checked when it was planned.
             DdlPlan::CreateSchema { owner, .. } => self.check_member(*owner),
             // The role becomes the owner.
-            DdlPlan::CreateDatabase { .. } => {
+            DdlPlan::CreateDatabase { .. } | DdlPlan::CopyDatabase { .. } => {
                 if self.may(Privileges::CREATE_DATABASE) {
                     Ok(())
                 } else {

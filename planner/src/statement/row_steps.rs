@@ -258,7 +258,7 @@ impl Draft {
     fn take_subqueries(&mut self, scalars: &mut [HirScalar]) -> Result<usize, SqlError> {
         let mut taken = vec![];
         for scalar in scalars {
-            take_subqueries(scalar, self.known.len(), &mut taken);
+            take_subqueries(scalar, self.known.len(), &mut taken)?;
         }
         if taken.is_empty() {
             return Ok(0);

@@ -188,6 +188,21 @@ fn check_correlated(catalog: &Catalog, hir: &mut Hir) -> Result<(), SqlError> {
     checked
 }
 
+/// For UNION with LIMIT, of which PostgreSQL runs only the branches that it needs.
+pub(crate) fn check_later_branches(catalog: &Catalog, hir: &mut Hir) -> Result<(), SqlError> {
+    match hir {
+        Hir::Union { inputs } => {
+            check_later_branches(catalog, &mut inputs[0])?;
+            let mut later = inputs[1..].iter_mut();
+            later.try_for_each(|branch| {
+                make_repeatable(catalog, branch, "a later branch of UNION with LIMIT")
+            })
+        }
+        Hir::Project { input, .. } | Hir::Map { input, .. } => check_later_branches(catalog, input),
+        _ => Ok(()),
+    }
+}
+
 /// Prepares a relation that is not evaluated exactly once: its routines must have no effects.
 /// `place` names the relation in the error.
 pub(crate) fn make_repeatable(
@@ -259,7 +274,7 @@ fn node_asks(node: &Mir) -> bool {
     found
 }
 
-fn expr_asks(expr: &ScalarExpr) -> bool {
+pub(crate) fn expr_asks(expr: &ScalarExpr) -> bool {
     let mut found = false;
     expr.visit(&mut |e| found |= matches!(e, ScalarExpr::Call { func, .. } if func.asks_session));
     found

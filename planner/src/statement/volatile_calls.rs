@@ -11,7 +11,7 @@
 
 use super::stages::has_call;
 use crate::hir::{ColumnRef, Hir, HirScalar};
-use crate::lower::lower_scalar;
+use crate::lower::{lower_scalar, short_circuit_test};
 use crate::plans::Effect;
 use crate::query::function::sequence_fn::sequence_use;
 use crate::query::with::lower_with_ctes;
@@ -451,7 +451,7 @@ fn map(
             continue;
         }
         kept.push(HirScalar::null(type_of(&scalar).unwrap_or(SqlType::Int64)));
-        take_subqueries(&mut scalar, width + count, &mut subqueries);
+        take_subqueries(&mut scalar, width + count, &mut subqueries)?;
         called.insert(arity + i, scalar);
     }
     let all = width + count + subqueries.len();
@@ -491,7 +491,31 @@ fn substitute(scalar: &mut HirScalar, inner: &ColumnCalls) {
 }
 
 /// Subqueries become columns from `first` on. So do random values, which follow from whole rows.
-pub(super) fn take_subqueries(scalar: &mut HirScalar, first: usize, taken: &mut Vec<HirScalar>) {
+///
+/// # Errors
+/// If a subquery that calls routines would lose its condition.
+pub(super) fn take_subqueries(
+    scalar: &mut HirScalar,
+    first: usize,
+    taken: &mut Vec<HirScalar>,
+) -> Result<(), SqlError> {
+    let is_lazy = match scalar {
+        HirScalar::If { .. } => true,
+        HirScalar::Call { func, .. } => short_circuit_test(*func).is_some(),
+        _ => false,
+    };
+    let mut calls = |part: &HirScalar| {
+        matches!(part, HirScalar::Exists(_) | HirScalar::Subquery(..)) && has_call(part)
+    };
+    if is_lazy
+        && scalar
+            .children_mut()
+            .iter()
+            .skip(1)
+            .any(|later| later.any(&mut calls))
+    {
+        return Err(refused());
+    }
     if matches!(
         scalar,
         HirScalar::Exists(_)
@@ -500,11 +524,12 @@ pub(super) fn take_subqueries(scalar: &mut HirScalar, first: usize, taken: &mut 
     ) {
         let column = HirScalar::column(first + taken.len());
         taken.push(std::mem::replace(scalar, column));
-        return;
+        return Ok(());
     }
-    for child in scalar.children_mut() {
-        take_subqueries(child, first, taken);
-    }
+    scalar
+        .children_mut()
+        .into_iter()
+        .try_for_each(|child| take_subqueries(child, first, taken))
 }
 
 fn type_of(scalar: &HirScalar) -> Option<SqlType> {

@@ -23,8 +23,8 @@ use catalog::Identity;
 pub use connector::*;
 pub use external::{ExternalChange, ExternalStatement};
 pub use function::{
-    CreateFunction, FunctionChange, FunctionName, FunctionOption, FunctionParameter,
-    FunctionStatement, FunctionType, RoutineKeyword, SettingSource,
+    CreateAggregate, CreateFunction, FunctionChange, FunctionName, FunctionOption,
+    FunctionParameter, FunctionStatement, FunctionType, RoutineKeyword, SettingSource,
 };
 pub use grant::{GrantStatement, GrantTerms, GrantedOn, NamedPrivilege};
 pub use login::{LoginStatement, RuleMethod, ValidFor};
@@ -97,6 +97,7 @@ pub enum Statement {
     CreateSchema(CreateSchema),
     CreateDatabase {
         name: Ident,
+        template: Option<String>,
         owner: Option<Ident>,
         if_not_exists: bool,
     },

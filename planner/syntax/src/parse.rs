@@ -579,8 +579,7 @@ fn drop_statement(parser: &mut StatementParser<'_>) -> Parse<Statement> {
 /// Migrations and dumps run DROP ... IF EXISTS before CREATE, also for kinds of objects that never
 /// exist here.
 fn drop_other(parser: &mut StatementParser<'_>) -> Parse<Statement> {
-    const TAGS: [&str; 8] = [
-        "DROP AGGREGATE",
+    const TAGS: [&str; 7] = [
         "DROP EVENT TRIGGER",
         "DROP EXTENSION",
         "DROP FOREIGN TABLE",
@@ -743,9 +742,8 @@ fn unsupported_after(parser: &mut StatementParser<'_>, verb: &str) -> Parse<Stat
 
 /// The same after ALTER and DROP: a syntax error also if there is no such kind of object.
 fn unsupported_kind(parser: &mut StatementParser<'_>, verb: &str) -> Parse<Statement> {
-    const KINDS: [&str; 23] = [
+    const KINDS: [&str; 22] = [
         "ACCESS",
-        "AGGREGATE",
         "CAST",
         "COLLATION",
         "CONNECTION",

@@ -128,3 +128,33 @@ fn a_subquery_on_the_queue_is_checked_for_the_returned_rows() {
         }
     });
 }
+
+#[test]
+fn a_job_without_a_lane_depends_on_no_other_job() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(JOBS).await, node.sql().await);
+        let next = "select id from job j where not running and not exists (
+                select from job o where j.lane is not null and o.lane = j.lane and (o.running or o.id < j.id))
+            order by id limit 1 for update skip locked";
+        for (lane, other, state) in [
+            ("null", "update job set running = true where id = 2", OK),
+            ("null", "insert into job values (0, 1)", OK),
+            ("1", "update job set running = true where id = 2", OK),
+            ("1", "insert into job values (0, 1)", "40001"),
+        ] {
+            must(
+                &a,
+                &format!("{RESET}; update job set lane = {lane} where id = 1"),
+            )
+            .await;
+            let got = interleaved(
+                &a,
+                &b,
+                [next, other, "update job set running = true where id = 1"],
+            )
+            .await;
+            assert_eq!(got, state, "lane {lane}; {other}");
+        }
+    });
+}

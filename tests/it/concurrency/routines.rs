@@ -3,7 +3,7 @@
 use futures::future::join_all;
 
 use crate::concurrency::savepoints::play;
-use crate::concurrency::write_locks::{OK, TABLE, after_wait, must};
+use crate::concurrency::write_locks::{OK, TABLE, after_wait, interleaved, must};
 use crate::support::mesh::{form, sessions};
 use crate::support::node::{Node, column, run};
 
@@ -173,5 +173,57 @@ fn clients_of_three_nodes_share_the_counters_of_triggers() {
              select count(*) from log -- 80",
         )
         .await;
+    });
+}
+
+#[test]
+fn the_commit_checks_the_reads_of_calls() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        must(
+            &a,
+            "create table keys (k int); insert into keys values (1);
+             create function value_of(key int) returns int language plpgsql as $$
+             begin return (select v from t where k = key); end $$",
+        )
+        .await;
+        let steps = |other| {
+            [
+                "select value_of(k) from keys",
+                other,
+                "update t set v = v + 1 where k = 2",
+            ]
+        };
+        assert_eq!(
+            interleaved(&a, &b, steps("update t set v = v + 1 where k = 1")).await,
+            "40001"
+        );
+        assert_eq!(
+            interleaved(&a, &b, steps("update t set v = v + 1 where k = 3")).await,
+            OK
+        );
+    });
+}
+
+#[test]
+fn a_writer_does_not_commit_without_a_new_trigger() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        must(&a, "create function refuse() returns trigger language plpgsql as $$ begin raise 'no'; end $$").await;
+        let trigger =
+            "create trigger refuses before insert on t for each row execute function refuse()";
+        let state = interleaved(
+            &a,
+            &b,
+            [
+                "select v from t where k = 1",
+                trigger,
+                "insert into t values (8, 0)",
+            ],
+        )
+        .await;
+        assert!(["40001", "P0001"].contains(&state.as_str()), "{state}");
     });
 }

@@ -96,7 +96,11 @@ fn only_a_superuser_turns_triggers_off() {
              set session_replication_role = replica
              insert into t values (1)
              reset session_replication_role
-             insert into t values (1) -- P0001",
+             insert into t values (1) -- P0001
+             create database own owner writer
+             set role writer
+             alter database own set session_replication_role = replica
+             select count(*) from pg_db_role_setting -- 0",
         )
         .await;
     });
@@ -172,6 +176,121 @@ fn random_bytes_differ_for_each_row() {
              insert into tokens (k) select 1 from generate_series(1, 100)
              select count(distinct token), min(length(token)), max(length(token)) from tokens -- 100|16|16
              select gen_random_bytes(1025) -- 39000",
+        )
+        .await;
+    });
+}
+
+#[test]
+fn random_values_of_a_reused_plan_differ() {
+    run(async {
+        let node = Node::start();
+        play(
+            &node.sql().await,
+            "create table t (id uuid default gen_random_uuid(), a float8, b float8)
+             do $$ begin for i in 1..50 loop insert into t (a, b) values (random(), random()), (random(), random()); end loop; end $$
+             select count(distinct id), count(distinct a), count(distinct b), count(*) filter (where a = b) from t -- 100|100|100|0
+             prepare again as update t set a = random()
+             execute again
+             create table before as table t
+             execute again
+             select count(*) from t join before using (a) -- 0",
+        )
+        .await;
+    });
+}
+
+#[test]
+fn a_statement_makes_each_call_once_and_does_not_read_its_rows() {
+    run(async {
+        let node = Node::start();
+        play(
+            &node.sql().await,
+            "create table t (k int)
+             insert into t select generate_series(1, 3)
+             create function add(k int) returns int language plpgsql as $$ begin insert into t values (-k); return k; end $$
+             select count(*) from (select sum(add(k)) from t) calls, t -- 3
+             select count(*) from t -- 6",
+        )
+        .await;
+    });
+}
+
+#[test]
+fn a_maintained_routine_runs_only_the_queries_that_it_reaches() {
+    run(async {
+        let node = Node::start();
+        play(
+            &node.sql().await,
+            "create table t (k int)
+             insert into t values (0)
+             create function inverse(n int) returns int language plpgsql as $$ begin if n = 0 then return 0; end if; return (select 1 / min(k) from t); end $$
+             create materialized view v as select inverse(k) from t
+             table v -- 0
+             insert into t values (1)
+             table v -- 22012
+             delete from t where k = 0
+             table v -- 1",
+        )
+        .await;
+    });
+}
+
+#[test]
+fn each_call_in_a_view_has_the_same_fuel() {
+    run(async {
+        let node = Node::start();
+        play(
+            &node.sql().await,
+            "create table t (n int)
+             create function spin(n int) returns int immutable language plpgsql as $$ begin for i in 1..n loop end loop; return n; end $$
+             create function grow(n int) returns int immutable language plpgsql as $$ declare s text := repeat('x', 1000000); begin while n > 0 loop s := reverse(s); end loop; return 0; end $$
+             create materialized view spun as select sum(spin(n)) from t
+             insert into t select 400000 + g from generate_series(1, 8) g
+             table spun -- 3200036
+             create materialized view grown as select grow(n) from t where n = 400001
+             table grown -- 54001",
+        )
+        .await;
+    });
+}
+
+#[test]
+fn a_deep_tree_of_calls_is_planned_quickly() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql().await;
+        for level in 0..30 {
+            let body = match level {
+                0 => "return n".to_owned(),
+                _ => format!(
+                    "if n > 0 then return f{0}(n); end if; return f{0}(n + 1)",
+                    level - 1
+                ),
+            };
+            must(&sql, &format!("create function f{level}(n int) returns int language plpgsql as $$ begin {body}; end $$")).await;
+        }
+        play(
+            &sql,
+            "select f29(-3) -- 1
+             create materialized view v as select f29(1) -- 0A000",
+        )
+        .await;
+    });
+}
+
+#[test]
+fn a_view_keeps_the_types_that_its_routine_declares() {
+    run(async {
+        let node = Node::start();
+        play(
+            &node.sql().await,
+            "create domain positive as int check (value > 0)
+             create table shape (k int)
+             create function f(n int) returns int language plpgsql as $$ declare p positive := n; r shape%rowtype; begin r.k := p; return r.k; end $$
+             create materialized view v as select f(1)
+             drop domain positive -- 2BP01
+             drop table shape -- 2BP01",
         )
         .await;
     });

@@ -46,6 +46,16 @@ async fn objects() {
 }
 
 #[tokio::test]
+async fn columns() {
+    confirm("columns").await;
+}
+
+#[tokio::test]
+async fn routines() {
+    confirm("routines").await;
+}
+
+#[tokio::test]
 async fn functions() {
     confirm("functions").await;
 }

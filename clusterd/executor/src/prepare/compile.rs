@@ -8,7 +8,7 @@ use optimizer::optimize::{
     CatalogOracle, Definitions, Execution, SelectExec, SelectOptions, SelectPath, optimize_select,
     select_size,
 };
-use plan::scalar::Unmaterializable;
+use plan::scalar::{SECOND_DRAW, Unmaterializable};
 use plan::{Finishing, Mir, ScalarExpr};
 use planner::Plan;
 use planner::mir::time::reads_time;
@@ -28,7 +28,7 @@ use session::registry::CancelHandle;
 use session::statement::compiled::CompiledCheck;
 use session::statement::compiled::{
     Compiled, CompiledConflict, CompiledDml, CompiledPart, CompiledRecursion, CompiledSelect,
-    CompiledWith, DmlKind, NowParam, UpdatedRows,
+    CompiledWith, DmlKind, UpdatedRows, ValueParams,
 };
 use session::statement::cost::has_costly_constants;
 use session::statement::setting_params::SettingParams;
@@ -171,13 +171,16 @@ pub fn compile(
         skipped,
         ..Compiler::new(values, options)
     };
-    let now_param = options
+    let lifted = options
         .client_params
-        .filter(|index| lift_now(&mut plan, *index));
+        .and_then(|index| lift_values(&mut plan, index));
     let mut compiled = compiler.compile(plan)?;
-    if let (Some(index), Compiled::Dml(dml)) = (now_param, &mut compiled) {
-        let fixed = compiler.volatile.then_some(values.now);
-        Arc::get_mut(dml).expect("it is new").now = Some(NowParam { index, fixed });
+    if let (Some(lifted), Compiled::Dml(dml)) = (lifted, &mut compiled) {
+        let fixed_now = compiler.volatile.then_some(values.now);
+        Arc::get_mut(dml).expect("it is new").value_params = Some(ValueParams {
+            fixed_now,
+            ..lifted
+        });
     }
     let params = compiler.setting_params.map(RefCell::into_inner);
     let params = params.filter(|params| !params.is_empty()).map(Arc::new);
@@ -192,27 +195,46 @@ pub fn compile(
     Ok((compiled, compiler.volatile))
 }
 
-/// Replaces `now()` in the values that an INSERT or UPDATE writes by a parameter. Returns whether
-/// there was one. In conditions it stays a constant, which is not computed for each row.
-fn lift_now(plan: &mut Plan, index: usize) -> bool {
+/// Replaces `now()` in the values that an INSERT or UPDATE writes, and its random numbers, by parameters from
+/// `index` on. In conditions `now()` stays a constant, which is not computed for each row.
+fn lift_values(plan: &mut Plan, index: usize) -> Option<ValueParams> {
     let rows = match plan {
         Plan::Write(WritePlan::Insert(insert)) => &mut insert.rows,
         Plan::Write(WritePlan::Update(update)) => &mut update.rows,
-        _ => return false,
+        _ => return None,
     };
-    let mut found = false;
-    let mut lift = |e: &mut ScalarExpr| {
-        if *e == ScalarExpr::Unmaterializable(Unmaterializable::Now) {
-            *e = ScalarExpr::Param(index, SqlType::TimestampTz(None));
-            found = true;
-        }
-    };
+    let (mut has_now, mut draws) = (false, false);
     rows.visit_mut_post(&mut |node| {
-        if let Mir::Map { scalars, .. } = node {
-            scalars.iter_mut().for_each(|e| e.visit_mut_post(&mut lift));
-        }
+        let is_map = matches!(node, Mir::Map { .. });
+        let mut lift = |e: &mut ScalarExpr| match e {
+            ScalarExpr::Unmaterializable(Unmaterializable::Now) if is_map => {
+                *e = ScalarExpr::Param(index, SqlType::TimestampTz(None));
+                has_now = true;
+            }
+            // The number of the call joins the values from which `random_of` computes.
+            ScalarExpr::Call { args, .. }
+                if let Some(&ScalarExpr::Unmaterializable(Unmaterializable::Random { call })) =
+                    args.first() =>
+            {
+                args[0] = ScalarExpr::Param(
+                    index + 1 + usize::from(call & SECOND_DRAW != 0),
+                    SqlType::Int64,
+                );
+                args.push(ScalarExpr::literal(
+                    Datum::Int64(call.into()),
+                    SqlType::Int64,
+                ));
+                draws = true;
+            }
+            _ => {}
+        };
+        planner::mir::visit_scalars_mut(node, &mut |root| root.visit_mut_post(&mut lift));
     });
-    found
+    (has_now || draws).then_some(ValueParams {
+        index,
+        fixed_now: None,
+        draws,
+    })
 }
 
 /// Compiles a query into a temporary dataflow.
@@ -450,7 +472,7 @@ impl<'a> Compiler<'a> {
             links: false,
             finds_locked: false,
             reads_time,
-            now: None,
+            value_params: None,
             setting_params: None,
         })
     }

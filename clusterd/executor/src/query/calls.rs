@@ -6,6 +6,7 @@ use super::{ANY_ANSWER, Budget, SpillScope, finished_rows};
 use crate::routine::{CallKind, call_from_plan};
 use crate::steps::rows_in_steps;
 use batch_executor::Answer;
+use fault_injection::Bug;
 use host::BoxFuture;
 use plan::routine::answers::CallResults;
 use session::Attempt;
@@ -43,8 +44,11 @@ impl PlanRead<'_> {
             let (input, finishing) = (&stage.input, &stage.input.finishing);
             let rows =
                 finished_rows(attempt, input, finishing, params, point, as_of, &ANY_ANSWER).await?;
-            let rows =
-                rows_in_steps(attempt, &stage.steps, rows.in_memory()?, params, point).await?;
+            let rows = rows.in_memory()?;
+            if Bug::StageRepeats.is_active() {
+                rows_in_steps(attempt, &stage.steps, rows.clone(), params, point).await?;
+            }
+            let rows = rows_in_steps(attempt, &stage.steps, rows, params, point).await?;
             let rows = Vec::from_iter(rows.into_iter().map(|row| (row, 1)));
             bytes += session::transaction::bytes_of(&rows);
             attempt.memory.hold(&mut memory, bytes)?;

@@ -113,7 +113,10 @@ pub(super) async fn select_locked(
         offset: 0,
         ..finishing.clone()
     };
-    let params = params.with(locked.spare, Datum::Int64(spare as i64), SqlType::Int64);
+    let params = params.with(
+        locked.spare,
+        &[(Datum::Int64(spare as i64), SqlType::Int64)],
+    );
     let scope = attempt.txn.reads_mut().open_scope();
     let found = finished_rows(attempt, exec, &wider, &params, point, None, budget);
     let mut rows = found.await?.in_memory()?;

@@ -137,7 +137,8 @@ fn plan_triggers(
         Action::Cascade | Action::SetNull | Action::SetDefault => Some(Event::Update),
     };
     let events = Vec::from_iter(BTreeSet::from_iter(keys.iter().filter_map(event)));
-    let Some(firing) = Firing::plan(attempt, link.child, &events, &link.key.columns, point)? else {
+    let Some(firing) = Firing::plan_action(attempt, link.child, &events, &link.key.columns, point)?
+    else {
         return Ok(None);
     };
     // The commit has to notice new triggers, also if the action finds no rows.
@@ -145,7 +146,7 @@ fn plan_triggers(
     if !firing.planned().call_before() {
         firing.queue_statement(attempt)?;
     }
-    Ok(Some(firing.run_by_owner(catalog)?))
+    Ok(Some(firing))
 }
 
 /// An action on a table whose BEFORE triggers need the session.

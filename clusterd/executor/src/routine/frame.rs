@@ -266,6 +266,8 @@ impl Frame {
         let runs_again = attempt.may_restart() || needs_validation(attempt);
         let is_cancel = error.sqlstate == SqlState::QUERY_CANCELED;
         let may_catch = |error: &SqlError, condition| match condition {
+            Condition::Others if fault_injection::Bug::HandlersCatchConflicts.is_active() => true,
+            _ if is_cancel && attempt.context.is_of_server() => false,
             _ if error.fatal || error.is_conflict() && runs_again => false,
             Condition::Others => !error.is_conflict() && !is_outage(error),
             Condition::Sqlstate(_) => true,

@@ -71,20 +71,27 @@ pub fn follow_identity(
 
 /// Any role may set it, but only a superuser can keep triggers from firing.
 fn follow_replication_role(attempt: &mut Attempt<'_>, value: &str, local: bool) {
+    let has_effect = check_replication_role(attempt, value);
+    attempt
+        .context
+        .settings
+        .note_replication_role(has_effect, local);
+}
+
+/// Whether the session's role may give this value to [`REPLICATION_ROLE`]. It gets a warning if not.
+pub fn check_replication_role(attempt: &mut Attempt<'_>, value: &str) -> bool {
     let state = attempt.adapter.env().storage().view();
     let is_superuser = state
         .catalog()
         .role_by_name(attempt.context.role())
         .is_some_and(|role| role.superuser);
-    attempt
-        .context
-        .settings
-        .note_replication_role(is_superuser, local);
-    if !is_superuser && value.eq_ignore_ascii_case("replica") {
+    let is_allowed = is_superuser || !value.eq_ignore_ascii_case("replica");
+    if !is_allowed {
         let message =
             format!("{REPLICATION_ROLE} has no effect, because only a superuser may change it");
         attempt
             .messages
             .notice(Notice::warning(SqlState::INSUFFICIENT_PRIVILEGE, message));
     }
+    is_allowed
 }

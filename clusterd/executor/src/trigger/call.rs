@@ -26,7 +26,12 @@ pub(super) struct TriggerCall<'a> {
 impl TriggerCall<'_> {
     /// The rows of its transition tables are those that the running statement has computed.
     pub async fn run(self, attempt: &mut Attempt<'_>) -> Result<Row, Failure> {
-        let Some(role) = self.role.filter(|role| *role != attempt.context.role()) else {
+        let keeps_role = attempt.context.is_of_server()
+            && fault_injection::Bug::ExpiryFiresAsSuperuser.is_active();
+        let Some(role) = self
+            .role
+            .filter(|role| *role != attempt.context.role() && !keeps_role)
+        else {
             return self.invoke(attempt).await;
         };
         let saved = attempt.context.settings.save();
@@ -82,10 +87,12 @@ impl TriggerCall<'_> {
             (other, _, _) => other.constant(&catalog, table, trigger, change.event),
         };
         attempt.context.settings.count_trigger(true);
+        attempt.txn.current_mut().used_mut().push(table.id);
         let result = invoke(attempt, callee, |routine: &Routine| {
             routine.trigger_values.iter().map(value).collect()
         })
         .await;
+        attempt.txn.current_mut().used_mut().pop();
         attempt.context.settings.count_trigger(false);
         result
     }

@@ -93,6 +93,7 @@ pub(super) async fn run(
     let done = retry::run(session, calling).await;
     let mut attempt = session.attempt();
     attempt.calls_mut().set_may_commit(false);
+    attempt.context.settings.leave_triggers();
     attempt.allow_restart(false);
     if start == Start::OwnTransaction
         && attempt.txn.status().is_block()

@@ -60,7 +60,7 @@ pub(crate) async fn copy_from(
     }
     let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     let item = catalog.item(plan.table).ok_or_else(SqlError::conflict)?;
-    let firing = Firing::plan(attempt, item, &[Event::Insert], &[], point)?;
+    let firing = Firing::plan(attempt, item, &[Event::Insert], point)?;
     if let Some(firing) = &firing {
         firing.begin(attempt).await?;
         if firing.planned().change_rows() {
@@ -87,7 +87,11 @@ fn begin_copy(
 ) -> Result<CopyIn> {
     let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     let item = catalog.item(plan.table).ok_or_else(SqlError::conflict)?;
-    if !matches!(item.kind, ItemKind::Table(_)) {
+    if !matches!(item.kind, ItemKind::Table(_))
+        && !triggers
+            .as_deref()
+            .is_some_and(TableTriggers::replace_writes)
+    {
         let message = format!("cannot copy to \"{}\": it is not a table", item.name);
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
     }

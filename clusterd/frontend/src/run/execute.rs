@@ -23,8 +23,8 @@ use executor::trigger::after::check_has_no_events;
 use fault_injection::Bug;
 use planner::Plan;
 use planner::plans::{CopyToSource, DdlPlan, DeclareSource, QueryPlan, WritePlan};
-use repr::SqlError;
 use repr::error::Result;
+use repr::{SqlError, SqlState};
 use session::Attempt;
 use session::adapter::fair::ContentionKey;
 use session::adapter::read_point::ReadPoint;
@@ -98,6 +98,9 @@ pub(super) async fn execute(
     if attempt.txn.status().is_block() {
         attempt.begin();
         (attempt.txn.current_mut()).set_only_calls(current.calls == RoutineCalls::Alone);
+        if current.calls != RoutineCalls::None {
+            *attempt.txn.current_mut().used_mut() = current.needs.relations().collect();
+        }
     }
     if current.reads_catalog {
         attempt.txn.read(Read::Catalog);
@@ -279,7 +282,7 @@ async fn run_plan(
             | WritePlan::Merge(_) => Err(SqlError::internal("a query was not compiled").into()),
         },
         Plan::Ddl(ddl) => {
-            check_no_events_wait(attempt, ddl, point)?;
+            check_not_in_use(attempt, ddl, point)?;
             ddl::run_ddl(attempt, ddl, params, point).await
         }
         Plan::Admin(admin) => admin::run_admin(attempt, admin, point).await,
@@ -288,11 +291,12 @@ async fn run_plan(
     }
 }
 
-fn check_no_events_wait(attempt: &Attempt<'_>, ddl: &DdlPlan, point: &ReadPoint) -> Result<()> {
+fn check_not_in_use(attempt: &Attempt<'_>, ddl: &DdlPlan, point: &ReadPoint) -> Result<()> {
     let statement = match ddl {
         DdlPlan::Alter(alter) if alter.tag.is_none() => "ALTER TABLE",
         DdlPlan::Truncate { .. } => "TRUNCATE",
         DdlPlan::Drop(_) => "DROP TABLE",
+        DdlPlan::CreateIndex(_) => "CREATE INDEX",
         _ => return Ok(()),
     };
     let catalog = attempt.txn.snapshot().view(point).0.catalog();
@@ -300,7 +304,14 @@ fn check_no_events_wait(attempt: &Attempt<'_>, ddl: &DdlPlan, point: &ReadPoint)
         .changes
         .iter()
         .filter_map(|id| catalog.item(*id));
-    tables.try_for_each(|table| check_has_no_events(attempt, statement, table))
+    tables.try_for_each(|table| {
+        if attempt.txn.current().is_used_by_caller(table.id) {
+            let name = &table.name;
+            let message = format!("cannot {statement} \"{name}\" because it is being used by active queries in this session");
+            return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
+        }
+        check_has_no_events(attempt, statement, table)
+    })
 }
 
 /// Whether a statement has no effect but its answer.

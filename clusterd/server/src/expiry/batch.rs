@@ -37,6 +37,9 @@ const SETTINGS: [(&str, &str); 12] = [
     ("TimeZone", "UTC"),
 ];
 
+/// A trigger that never returns would keep the rows of all other tables from expiring.
+const TRIGGERS_TIMEOUT: &str = "10s";
+
 /// The place of a row in [`Ttl::order`], as SQL literals.
 pub(super) struct Cursor(String);
 
@@ -92,6 +95,19 @@ impl Batch<'_> {
                 .map(|(datum, column)| literal(&column.ty, datum)),
         )
         .join(", ");
+        let is_referenced = self
+            .catalog
+            .rules
+            .references_to(self.table.id)
+            .next()
+            .is_some();
+        if is_referenced || !self.catalog.triggers_of(self.table.id).is_empty() {
+            execute(
+                session,
+                &format!("SET statement_timeout = '{TRIGGERS_TIMEOUT}'"),
+            )
+            .await?;
+        }
         execute(session, "BEGIN ISOLATION LEVEL READ COMMITTED").await?;
         // Smaller batches would not get around a lock on the whole table.
         if self.table.origin().is_none() {

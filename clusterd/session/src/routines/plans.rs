@@ -98,7 +98,9 @@ impl RoutinePlans {
 
     /// Forgets the plans unless they are for this catalog and this [hash](crate::context::Context::hash).
     pub fn follow(&mut self, catalog: &Arc<Catalog>, context: u64) {
-        if !is_same(&self.catalog, catalog) || self.context != context {
+        let has_other_context =
+            self.context != context && !fault_injection::Bug::RoutinePlansSharedByRoles.is_active();
+        if !is_same(&self.catalog, catalog) || has_other_context {
             *self = RoutinePlans {
                 catalog: Arc::downgrade(catalog),
                 context,

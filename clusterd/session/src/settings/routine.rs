@@ -63,6 +63,14 @@ impl Settings {
         }
     }
 
+    pub(super) fn reset_replication_role(&mut self) {
+        let has_effect = self
+            .base
+            .get(HAS_EFFECT)
+            .is_some_and(|of| of.as_str() == "true");
+        self.note_replication_role(has_effect, false);
+    }
+
     /// Counts a trigger that begins to run, or one that ends.
     pub fn count_trigger(&mut self, begins: bool) {
         self.trigger_depth = if begins {
@@ -70,6 +78,11 @@ impl Settings {
         } else {
             self.trigger_depth - 1
         };
+    }
+
+    /// Called when a client's statement ends. A cancelled one may not have counted the ends of its triggers.
+    pub fn leave_triggers(&mut self) {
+        self.trigger_depth = 0;
     }
 
     /// `is_superuser` tells of the role that will run the routine. Changes nothing if it fails.

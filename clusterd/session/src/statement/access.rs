@@ -163,7 +163,7 @@ impl<'a> AccessMode<'a> {
             },
             DdlPlan::CreateIndex(_) => writes("CREATE INDEX"),
             DdlPlan::CreateSchema { .. } => writes("CREATE SCHEMA"),
-            DdlPlan::CreateDatabase { .. } => AccessMode {
+            DdlPlan::CreateDatabase { .. } | DdlPlan::CopyDatabase { .. } => AccessMode {
                 alone: Some("CREATE DATABASE"),
                 ..writes("CREATE DATABASE")
             },

@@ -166,17 +166,23 @@ pub struct CompiledDml {
     /// Whether its rows depend on `mz_now()`.
     pub reads_time: bool,
     /// If `exec` takes `now()` as a parameter, so that later statements can use the plan, too.
-    pub now: Option<NowParam>,
+    pub value_params: Option<ValueParams>,
     /// See [`Compiled::setting_params`].
     pub setting_params: Option<Arc<SettingParams>>,
 }
 
+/// The parameters that keep a write's plan reusable: `now()`, and two random numbers.
 #[derive(Clone, Copy, Debug)]
-pub struct NowParam {
-    /// After the parameters of the client.
+pub struct ValueParams {
+    /// The first one, which follows the parameters of the client.
     pub index: usize,
     /// The time that other parts of the plan have as a constant, if they do.
-    pub fixed: Option<PgTimestamp>,
+    pub fixed_now: Option<PgTimestamp>,
+    pub draws: bool,
+}
+
+impl ValueParams {
+    pub const COUNT: usize = 3;
 }
 
 /// See [`planner::plans::PolicyCheck`].

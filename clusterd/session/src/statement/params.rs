@@ -31,12 +31,16 @@ impl From<Vec<(Row, SqlType)>> for Params {
 
 impl Params {
     /// The same with a value at `index`: the parameter that follows the client's.
-    pub fn with(&self, index: usize, value: Datum<'_>, ty: SqlType) -> Params {
+    pub fn with(&self, index: usize, values: &[(Datum<'_>, SqlType)]) -> Params {
         let own = self.values.iter().take(index).cloned();
-        let of_settings = self.values.iter().skip(index + 1).cloned();
+        let of_settings = self.values.iter().skip(index + values.len()).cloned();
         Params {
             values: own
-                .chain([(Row::pack_slice(&[value]), ty)])
+                .chain(
+                    values
+                        .iter()
+                        .map(|(value, ty)| (Row::pack_slice(&[*value]), ty.clone())),
+                )
                 .chain(of_settings)
                 .collect(),
             names: self.names.clone(),

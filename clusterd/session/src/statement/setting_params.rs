@@ -39,7 +39,7 @@ impl SettingParams {
     /// For a statement with this number of parameters.
     pub fn after(client_params: usize) -> SettingParams {
         SettingParams {
-            first: client_params + 1,
+            first: client_params + super::compiled::ValueParams::COUNT,
             exprs: vec![],
         }
     }

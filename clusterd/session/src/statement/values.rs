@@ -31,6 +31,7 @@ pub fn with_values<T>(
             hidden: attempt.txn.catalog_changes().unreadable(),
             built: &built.indexes,
             now: statement_time(attempt),
+            clock: attempt.adapter.now(),
             drawn: [(); 2].map(|()| attempt.adapter.host().rng.next_u64()),
             watched,
             numbers: attempt.numbers(),
@@ -80,6 +81,8 @@ pub struct StatementValues<'a> {
     pub built: &'a BTreeSet<GlobalId>,
     /// Microseconds since 2000-01-01, for `now()`.
     pub now: repr::PgTimestamp,
+    /// The same for `clock_timestamp()` in a routine.
+    pub clock: repr::PgTimestamp,
     /// A random number, for `random()`.
     pub drawn: [u64; 2],
     /// Records whether values came from the catalog.
@@ -145,6 +148,7 @@ impl StatementValues<'_> {
                 volatile |= matches!(
                     value,
                     Unmaterializable::Now
+                        | Unmaterializable::Clock
                         | Unmaterializable::BackendPid
                         | Unmaterializable::Random { .. }
                         | Unmaterializable::Setting(_)
@@ -161,6 +165,7 @@ impl StatementValues<'_> {
         if matches!(
             value,
             Unmaterializable::Random { .. }
+                | Unmaterializable::Clock
                 | Unmaterializable::Setting(_)
                 | Unmaterializable::SequenceNumber { .. }
         ) {
@@ -171,6 +176,9 @@ impl StatementValues<'_> {
             Unmaterializable::MzNow => ScalarExpr::Unmaterializable(value.clone()),
             Unmaterializable::Now => {
                 ScalarExpr::literal(Datum::TimestampTz(self.now), SqlType::TimestampTz(None))
+            }
+            Unmaterializable::Clock => {
+                ScalarExpr::literal(Datum::TimestampTz(self.clock), SqlType::TimestampTz(None))
             }
             Unmaterializable::CurrentDatabase => name(self.view.database),
             Unmaterializable::CurrentUser => name(self.view.current_user),

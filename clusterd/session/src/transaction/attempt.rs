@@ -82,7 +82,9 @@ impl Transaction {
 
     pub(crate) fn keep_reads_of_call(&mut self, scope: ReadScope, start: Option<&AttemptStart>) {
         let reads = self.reads.close_scope(scope);
-        self.reads.add_to(start.map(|start| &start.reads), reads);
+        if !fault_injection::Bug::CallForgetsReads.is_active() {
+            self.reads.add_to(start.map(|start| &start.reads), reads);
+        }
     }
 
     /// Undoes the routines that the attempt has called. Returns the number and the settings of their

@@ -31,6 +31,10 @@ pub struct CurrentStatement {
     frozen: Option<Frozen>,
     /// For the AFTER triggers, in the order in which the statement has reached their tables.
     events: Vec<TableEvents>,
+    /// The relations that the statement uses while it calls routines.
+    used: Vec<GlobalId>,
+    /// The same for the statements that have called its routine.
+    used_by_callers: Vec<GlobalId>,
 }
 
 /// A scratch state; `None` if the transaction had none yet.
@@ -57,8 +61,18 @@ impl CurrentStatement {
         CurrentStatement {
             frozen: self.frozen.clone().filter(|_| is_stable),
             computed_rows: transition.collect(),
+            used_by_callers: [&self.used_by_callers[..], &self.used].concat(),
             ..CurrentStatement::default()
         }
+    }
+
+    /// The relations that its routines must not alter, truncate or drop.
+    pub fn used_mut(&mut self) -> &mut Vec<GlobalId> {
+        &mut self.used
+    }
+
+    pub fn is_used_by_caller(&self, relation: GlobalId) -> bool {
+        self.used_by_callers.contains(&relation)
     }
 
     pub fn events_of(&mut self, table: &Arc<Item>) -> &mut TableEvents {

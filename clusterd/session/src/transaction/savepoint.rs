@@ -355,8 +355,10 @@ impl Transaction {
         let (sent, listening) = savepoint.notifications;
         self.notifications.truncate(sent);
         self.listening.truncate(listening);
-        self.deferred_events
-            .undo(savepoint.number, savepoint.deferred_events);
+        if !fault_injection::Bug::RollbackKeepsEvents.is_active() {
+            self.deferred_events
+                .undo(savepoint.number, savepoint.deferred_events);
+        }
         self.status.set_read_only(savepoint.read_only);
         self.restore_catalog(catalog);
         self.current.set_copied(None);

@@ -167,7 +167,9 @@ impl Transaction {
     }
 
     pub(crate) fn freeze_statement(&mut self) {
-        self.current.freeze(self.snapshot.scratch());
+        if !fault_injection::Bug::StatementSeesItsCalls.is_active() {
+            self.current.freeze(self.snapshot.scratch());
+        }
     }
 
     /// Applies a step of the transaction to its scratch state. The inner error is a violated

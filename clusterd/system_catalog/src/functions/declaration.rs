@@ -48,7 +48,11 @@ impl<'a> Declaration<'a> {
             FunctionPart::Arguments => Some(self.arguments(true)),
             FunctionPart::IdentityArguments => Some(self.arguments(false)),
             FunctionPart::Result => (!self.function.is_procedure()).then(|| self.result()),
-            FunctionPart::Definition => Some(self.definition()),
+            FunctionPart::Definition => self
+                .function
+                .as_aggregate()
+                .is_none()
+                .then(|| self.definition()),
             FunctionPart::SqlBody => sql_body(self.function),
             FunctionPart::Default(number) => self.default(
                 self.function

@@ -52,7 +52,12 @@ impl Generator {
         let target = self.write_target(scope, is_single)?;
         let (write, row) = (self.simple_write(&target)?, target.scope.with_row("t"));
         self.uses("write: RETURNING");
-        let call = self.dice.chance(40).then(|| self.effect(&row)).flatten();
+        // clusterd makes these calls when all rows have been computed, and before it checks their keys.
+        let has_same_order =
+            is_single && (!write.contains("insert into") || write.contains("on conflict"));
+        let call = (self.dice.chance(40) && has_same_order)
+            .then(|| self.effect(&row))
+            .flatten();
         if call.is_some() {
             self.uses("call: in RETURNING");
         }

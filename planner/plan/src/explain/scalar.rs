@@ -79,6 +79,7 @@ pub fn unmaterializable_text(value: &Unmaterializable) -> String {
     match value {
         Unmaterializable::MzNow => "mz_now()".to_owned(),
         Unmaterializable::Now => "now()".to_owned(),
+        Unmaterializable::Clock => "clock_timestamp()".to_owned(),
         Unmaterializable::CurrentDatabase => "current_database()".to_owned(),
         Unmaterializable::CurrentUser => "current_user".to_owned(),
         Unmaterializable::SessionUser => "session_user".to_owned(),

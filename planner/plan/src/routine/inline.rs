@@ -30,6 +30,9 @@ pub const RECURSION: &str = "routine_again";
 /// The fuel of new plans, in instructions.
 const FUEL: u32 = 1_000_000;
 
+/// An instruction costs one more for so many bytes of variables that its expression reads or of its value.
+const BYTES_PER_INSTRUCTION: usize = 1024;
+
 /// The cost of an instruction in the steps of [`effort`].
 const STEPS_PER_INSTRUCTION: usize = 64;
 
@@ -139,6 +142,9 @@ impl RunningCall {
         check_depth(depth)?;
         let left = match depth {
             0 if effort::current().is_some() => u64::MAX,
+            0 if left > 0 && fault_injection::Bug::FuelSharedByCalls.is_active() => {
+                left.min(fuel.into())
+            }
             0 => fuel.into(),
             _ => left,
         };
@@ -147,11 +153,14 @@ impl RunningCall {
     }
 
     #[inline]
-    fn spend(&self, bytes: usize) -> Result<()> {
+    fn spend(&self, instructions: usize) -> Result<()> {
         let (depth, left) = RUNNING.get();
-        RUNNING.set((depth, left.checked_sub(1).ok_or_else(out_of_fuel)?));
-        effort::unlimited_effort(STEPS_PER_INSTRUCTION)?;
-        hold_row(bytes)
+        RUNNING.set((
+            depth,
+            left.checked_sub(instructions as u64)
+                .ok_or_else(out_of_fuel)?,
+        ));
+        effort::unlimited_effort(instructions * STEPS_PER_INSTRUCTION)
     }
 }
 
@@ -226,14 +235,21 @@ impl<'b> Body<'b> {
         call: &RunningCall,
         ctx: &EvalCtx,
     ) -> Result<bool> {
-        call.spend(interpreter.bytes())?;
+        call.spend(1)?;
+        hold_row(interpreter.bytes())?;
         match interpreter.resume()? {
             Request::Evaluate(number) => {
                 let expression = self
                     .expressions
                     .get(number as usize)
                     .ok_or_else(malformed)?;
-                let value = interpreter.evaluate_in(expression, ctx, Some(self))?;
+                let read = Cell::new(0);
+                let value = interpreter.evaluate_in(expression, ctx, Some(self), &read);
+                let bytes = read.get() + value.as_ref().map_or(0, Row::byte_len);
+                if bytes >= BYTES_PER_INSTRUCTION {
+                    call.spend(bytes / BYTES_PER_INSTRUCTION)?;
+                }
+                let value = value?;
                 interpreter.give(value);
             }
             Request::Notice(_) | Request::Release | Request::Iterate => {}

@@ -7,6 +7,7 @@ use crate::scalar::EvalCtx;
 use crate::scalar::eval::Columns;
 use repr::error::Result;
 use repr::{ArrayDim, Datum, Notice, Row, RowArena, RowPacker, SqlError, SqlState};
+use std::cell::Cell;
 use std::sync::Arc;
 
 /// Lines of CONTEXT beyond this many bytes are left out, as those of an endless recursion.
@@ -80,6 +81,8 @@ struct Variables<'a> {
     values: &'a [Row],
     /// The routine that is running, if it is part of a plan.
     body: Option<Body<'a>>,
+    /// Counts the bytes of the variables that are read.
+    read: &'a Cell<usize>,
 }
 
 impl<'a> Columns<'a> for Variables<'a> {
@@ -89,6 +92,8 @@ impl<'a> Columns<'a> for Variables<'a> {
 
     #[inline]
     fn variable(&self, index: usize) -> Result<Datum<'a>> {
+        let bytes = self.values.get(index).map_or(0, Row::byte_len);
+        self.read.set(self.read.get() + bytes);
         Ok(value_of(self.values, index))
     }
 
@@ -198,7 +203,7 @@ impl Interpreter {
     /// The value of an expression over the variables. Callers evaluate within [`crate::guarded`].
     #[inline]
     pub fn evaluate(&self, expression: &ScalarExpr, ctx: &EvalCtx) -> Result<Row> {
-        self.evaluate_in(expression, ctx, None)
+        self.evaluate_in(expression, ctx, None, &Cell::new(0))
     }
 
     #[inline]
@@ -207,9 +212,10 @@ impl Interpreter {
         expression: &ScalarExpr,
         ctx: &EvalCtx,
         body: Option<Body<'_>>,
+        read: &Cell<usize>,
     ) -> Result<Row> {
         let (values, arena) = (&self.variables[..], RowArena::new());
-        let variables = Variables { values, body };
+        let variables = Variables { values, body, read };
         // Without `dyn`, the evaluator would be compiled once more.
         let variables: &dyn Columns<'_> = &variables;
         Ok(Row::pack_slice(&[

@@ -299,6 +299,90 @@ fn flat_maps(functions: impl IntoIterator<Item = TableFunc>) -> Dataflow {
     }
 }
 
+/// A routine with every instruction, and the last variant of each enum in it.
+fn routine() -> Dataflow {
+    use plan::routine::Instruction::*;
+    use plan::routine::{
+        Activity, Condition, Diagnostic, Handler, InlineRoutine, Place, Program, Severity,
+    };
+    let instructions = [
+        Assign {
+            to: 4,
+            expression: 0,
+        },
+        AssignRow {
+            to: 5,
+            expression: 1,
+        },
+        Jump(3),
+        JumpUnless {
+            expression: 2,
+            to: 4,
+        },
+        BeginRange {
+            bounds: 6,
+            is_reverse: true,
+        },
+        BeginArray { array: 4, slice: 1 },
+        Next {
+            to: 5,
+            otherwise: 7,
+        },
+        EndLoop,
+        Try(0),
+        EndTry,
+        EndHandler,
+        Diagnose {
+            to: 4,
+            item: Diagnostic::Schema,
+        },
+        Raise(plan::routine::Raise {
+            severity: Severity::Exception,
+            sqlstate: Some(SqlState::NO_DATA_FOUND),
+            options: 2,
+            values: 6,
+        }),
+        RaiseAgain,
+        Operate(0),
+        Emit,
+        Return,
+    ];
+    let place = Place {
+        line: 2,
+        activity: Activity::Rollback,
+    };
+    let program = Program {
+        name: "f".to_owned(),
+        variables: 9,
+        returns_set: true,
+        instructions: instructions.map(|instruction| (instruction, place)).into(),
+        handlers: vec![vec![Handler {
+            conditions: vec![
+                Condition::Sqlstate(SqlState::NO_DATA_FOUND),
+                Condition::Others,
+            ],
+            address: 10,
+        }]],
+    };
+    let code = InlineRoutine::encode(program, 1);
+    let args = vec![
+        ScalarExpr::literal(Datum::Bytes(&code), SqlType::Bytea),
+        column(0),
+    ];
+    let node = Node::FlatMap {
+        input: Box::new(Node::Get {
+            id: Id::Global(GlobalId(1)),
+        }),
+        args: vec![ScalarExpr::call(Func::get("routine"), args, SqlType::Int32)],
+        mfp: Mfp::identity(1 + TableFunc::Periods.width()),
+        func: TableFunc::Periods,
+    };
+    Dataflow {
+        objects: vec![(Id::Local(0), node)],
+        ..dataflow()
+    }
+}
+
 /// Every window function, every kind of frame.
 fn windows() -> Dataflow {
     let column = || vec![Operand::Column(1)];
@@ -592,6 +676,7 @@ fn stored_plans_decode_to_the_same_plan() {
     decodes_for_ever("recursions_level_2.bin", &recursions());
     decodes_for_ever("range_join_level_2.bin", &range_join());
     decodes_for_ever("periods_level_3.bin", &flat_maps([TableFunc::Periods]));
+    decodes_for_ever("routine_level_4.bin", &routine());
     decodes_for_ever("dataflow_json.bin", &json_dataflow());
     decodes_for_ever("dataflow_enum.bin", &enum_dataflow());
     decodes_for_ever("dataflow_composite.bin", &composite_dataflow());

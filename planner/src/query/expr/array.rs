@@ -151,5 +151,7 @@ pub(super) fn subscripted(value: Typed, parts: Vec<Part>) -> Result<Typed, SqlEr
     } else {
         ("array_get", element)
     };
-    Ok(Typed::new(cast::call(func, args, ty.clone())?, ty).at(value.position))
+    Ok(Typed::new(cast::call(func, args, ty.clone())?, ty)
+        .named(value.names)
+        .at(value.position))
 }

@@ -2,12 +2,15 @@
 
 use super::special::row_fields;
 use crate::hir::HirScalar;
+use crate::query::Env;
 use crate::query::expr::plan_expr;
 use crate::query::{Ctx, QueryContext};
+use crate::scope::Scope;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use plan::KnownFunc;
 use repr::{Datum, SqlError, SqlState, SqlType};
+use std::borrow::Cow;
 use syntax::ast::position;
 use syntax::ast::sql::{AccessExpr, Expr, Ident, Spanned};
 use syntax::parse::fold;
@@ -127,6 +130,35 @@ pub(crate) fn expanded(
         }
     }
     Ok(values)
+}
+
+/// The items of a row of VALUES, with one for each field in the place of `(record).*`.
+pub(crate) fn expand_stars<'e>(
+    qcx: &QueryContext<'_>,
+    items: &'e [Expr],
+) -> Result<Cow<'e, [Expr]>, SqlError> {
+    if items.iter().all(|item| before_star(item).is_none()) {
+        return Ok(Cow::Borrowed(items));
+    }
+    let (scope, mut expanded) = (Scope::default(), vec![]);
+    let ctx = Ctx::new(&scope, Env::root(), "VALUES");
+    for item in items {
+        let Some((record, fields)) = before_star(item).zip(all_fields(qcx, &ctx, item)?) else {
+            expanded.push(item.clone());
+            continue;
+        };
+        expanded.extend(
+            fields
+                .into_iter()
+                .map(|(name, _)| Expr::CompoundFieldAccess {
+                    root: Box::new(Expr::Nested(Box::new(record.clone()))),
+                    access_chain: vec![AccessExpr::Dot(Expr::Identifier(Ident::with_quote(
+                        '"', name,
+                    )))],
+                }),
+        );
+    }
+    Ok(Cow::Owned(expanded))
 }
 
 /// The fields that an item `(record).*` of a select list stands for, with their names; none if it

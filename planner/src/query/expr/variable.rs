@@ -2,8 +2,8 @@
 
 use super::record;
 use crate::hir::HirScalar;
-use crate::query::QueryContext;
-use crate::routine::ValueType;
+use crate::query::{Ctx, QueryContext};
+use crate::routine::{ValueType, VariableAccess};
 use crate::types::coerce::Typed;
 use plan::routine::Variable;
 use repr::{Datum, SqlError, SqlState, SqlType};
@@ -12,6 +12,7 @@ use syntax::ast::plpgsql::VariableConflict;
 /// Resolves `[label.]name[.field]`. Inner blocks are searched first.
 pub(crate) fn variable(
     qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
     names: &[String],
 ) -> Result<Option<Typed>, SqlError> {
     let params = qcx.params.borrow();
@@ -24,9 +25,10 @@ pub(crate) fn variable(
         let Some(fields) = fields.filter(|of| of.is_empty() || ty.ty.fields().is_some()) else {
             continue;
         };
-        let mut value = match scope.reads_directly {
-            true => read_variable(binding.variable, ty),
-            false => ty.value(HirScalar::Param(index, ty.ty.clone())),
+        let mut value = match scope.access {
+            VariableAccess::Parameters => ty.value(HirScalar::Param(index, ty.ty.clone())),
+            VariableAccess::Direct => read_variable(binding.variable, ty),
+            VariableAccess::OuterRow => ty.value(HirScalar::column(index).shifted(ctx.levels())),
         };
         for field in fields {
             let (at, _) = field_of(binding.name(), &ValueType::of_value(&value), field)?;
@@ -38,7 +40,11 @@ pub(crate) fn variable(
 }
 
 /// Resolves `$n`, unless the text has parameters of its own.
-pub(super) fn numbered(qcx: &QueryContext<'_>, name: &str) -> Result<Option<Typed>, SqlError> {
+pub(super) fn numbered(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    name: &str,
+) -> Result<Option<Typed>, SqlError> {
     if (qcx.params.borrow().scope.as_ref()).is_none_or(|scope| scope.variables.is_none()) {
         return Ok(None);
     }
@@ -46,7 +52,7 @@ pub(super) fn numbered(qcx: &QueryContext<'_>, name: &str) -> Result<Option<Type
         let message = format!("there is no parameter {name}");
         SqlError::new(SqlState::UNDEFINED_PARAMETER, message)
     };
-    variable(qcx, &[name.to_owned()])?
+    variable(qcx, ctx, &[name.to_owned()])?
         .ok_or_else(missing)
         .map(Some)
 }
@@ -57,6 +63,7 @@ pub(super) fn numbered(qcx: &QueryContext<'_>, name: &str) -> Result<Option<Type
 /// 42702 if they may mean both.
 pub(super) fn instead_of_column(
     qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
     names: &[String],
 ) -> Result<Option<Typed>, SqlError> {
     let conflict = qcx
@@ -67,7 +74,7 @@ pub(super) fn instead_of_column(
         .map(|scope| scope.conflict);
     let found = match conflict {
         None | Some(VariableConflict::UseColumn) => None,
-        Some(_) => variable(qcx, names).ok().flatten(),
+        Some(_) => variable(qcx, ctx, names).ok().flatten(),
     };
     if found.is_none() || conflict == Some(VariableConflict::UseVariable) {
         return Ok(found);

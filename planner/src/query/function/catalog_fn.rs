@@ -405,6 +405,13 @@ fn session_function(
         Ok(Some(Typed::new(HirScalar::Unmaterializable(value), ty)))
     };
     match (name, args.len()) {
+        // A loop may wait for the clock.
+        ("clock_timestamp", 0)
+            if qcx.params.borrow().scope.is_some()
+                && qcx.inlining.mode == InlineMode::Statement =>
+        {
+            session(Unmaterializable::Clock)
+        }
         // All of them are the time at which the transaction began: a statement never sees time
         // pass.
         ("now" | "transaction_timestamp" | "statement_timestamp" | "clock_timestamp", 0) => {
@@ -612,4 +619,20 @@ fn nullif_type(left: &SqlType, right: &SqlType) -> Option<SqlType> {
         (left, right) if (integer(left) || numeric(left)) && float(right) => Some(SqlType::Float64),
         _ => None,
     }
+}
+
+/// A call of a built-in function outside of any query.
+pub(crate) fn call_builtin(
+    qcx: &QueryContext<'_>,
+    name: &str,
+    args: Vec<Typed>,
+) -> Result<Typed, SqlError> {
+    let scope = crate::scope::Scope::default();
+    call_function(
+        qcx,
+        &Ctx::new(&scope, crate::query::Env::root(), "CREATE AGGREGATE"),
+        name,
+        args,
+        0,
+    )
 }

@@ -23,7 +23,7 @@ fn ignoring_nulls(name: &str) -> Option<ValueFunc> {
 }
 
 /// Refuses a treatment of NULLs where the function has none.
-pub(super) fn check(
+pub(crate) fn check(
     qcx: &QueryContext<'_>,
     function: &Function,
     name: &str,

@@ -24,8 +24,8 @@ use syntax::ast::Span;
 use syntax::ast::position;
 use syntax::ast::sql::{
     DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
-    FunctionArguments, NamedWindowDefinition, NamedWindowExpr, Spanned, WindowFrame,
-    WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType,
+    FunctionArgumentList, FunctionArguments, NamedWindowDefinition, NamedWindowExpr, Spanned,
+    WindowFrame, WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType,
 };
 use syntax::error::unsupported_feature;
 use syntax::parse::fold;
@@ -131,18 +131,7 @@ pub(super) fn window_function(
     let typed = if is_star {
         vec![]
     } else {
-        within(
-            ctx,
-            |inner| {
-                // Outside of a select list the inner one is refused for the same reason as the
-                // outer one.
-                if matches!(inner.windows, Windows::Allowed(_)) {
-                    inner.windows = Windows::Nested;
-                }
-            },
-            |inner| function_args(qcx, inner, args),
-        )
-        .map_err(in_window_function)?
+        in_arguments(ctx, |inner| function_args(qcx, inner, args))?
     };
     let is_json = is_json_aggregate(&name);
     let is_aggregate = func::is_aggregate(&name) || is_json;
@@ -155,23 +144,11 @@ pub(super) fn window_function(
         );
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
     }
-    let unimplemented =
-        |message: &str| Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
-    if list.is_some_and(|l| l.duplicate_treatment == Some(DuplicateTreatment::Distinct)) {
-        return unimplemented("DISTINCT is not implemented for window functions");
-    }
-    match list.map(|list| list.clauses.as_slice()) {
-        None | Some([] | [FunctionArgumentClause::IgnoreOrRespectNulls(_)]) => {}
-        Some([FunctionArgumentClause::OrderBy(_)]) => {
-            return unimplemented("aggregate ORDER BY is not implemented for window functions");
-        }
-        Some(_) => {
-            return Err(unsupported_feature("this clause of a window function").at(at));
-        }
-    }
+    list.map_or(Ok(()), |list| check_list(list, at))?;
     if !is_aggregate {
         if function.filter.is_some() {
-            return unimplemented("FILTER is not implemented for non-aggregate window functions");
+            let message = "FILTER is not implemented for non-aggregate window functions";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
         }
         let call = func::plan_window_function(&qcx.coercer(), &name, typed, at);
         let (func, args, ty) = call.map_err(|e| e.at(at))?;
@@ -188,17 +165,7 @@ pub(super) fn window_function(
         let expr = window.over(func, args, ty.clone().nullable(nullable));
         return Ok(Typed::new(expr, ty).at(at));
     }
-    let filter = function.filter.as_deref().map(|filter| {
-        within(
-            ctx,
-            |inner| {
-                (inner.clause, inner.aggregates) = ("FILTER", false);
-                inner.windows = Windows::Refused;
-            },
-            |inner| expr::boolean(qcx, inner, filter, "FILTER"),
-        )
-    });
-    let filter = filter.transpose()?;
+    let filter = filter(qcx, ctx, function)?;
     if is_star != typed.is_empty() || (is_star && name != "count") {
         return Err(match name.as_str() {
             "count" => super::count_without_star(at),
@@ -212,7 +179,7 @@ pub(super) fn window_function(
         _ => false,
     };
     // Without keys the values stay in the order of the window.
-    let mut call = if is_json {
+    let call = if is_json {
         json_aggregate(qcx, &name, typed, false, vec![], filter, at)?
     } else if func::is_regression(&name) {
         regression::regression(qcx, &name, typed, false, filter, at)?
@@ -230,9 +197,64 @@ pub(super) fn window_function(
         };
         func::plan_aggregate(&qcx.coercer(), call, &|_| None)?
     };
-    let window = plan_window(qcx, ctx, over, function.name.span())?;
-    window.take_aggregates(&mut call.expr);
-    Ok(call.at(at))
+    Ok(self::over(qcx, ctx, function, over, call)?.at(at))
+}
+
+/// Plans the arguments of a window function.
+pub(crate) fn in_arguments<T>(
+    ctx: &Ctx<'_>,
+    plan: impl FnOnce(&Ctx<'_>) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
+    let change = |inner: &mut Ctx<'_>| {
+        // Outside of a select list the inner one is refused for the same reason as the outer one.
+        if matches!(inner.windows, Windows::Allowed(_)) {
+            inner.windows = Windows::Nested;
+        }
+    };
+    within(ctx, change, plan).map_err(in_window_function)
+}
+
+pub(crate) fn check_list(list: &FunctionArgumentList, at: usize) -> Result<(), SqlError> {
+    let message = match list.clauses.as_slice() {
+        _ if list.duplicate_treatment == Some(DuplicateTreatment::Distinct) => {
+            "DISTINCT is not implemented for window functions"
+        }
+        [] | [FunctionArgumentClause::IgnoreOrRespectNulls(_)] => return Ok(()),
+        [FunctionArgumentClause::OrderBy(_)] => {
+            "aggregate ORDER BY is not implemented for window functions"
+        }
+        _ => return Err(unsupported_feature("this clause of a window function").at(at)),
+    };
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at))
+}
+
+pub(crate) fn filter(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    function: &Function,
+) -> Result<Option<HirScalar>, SqlError> {
+    let change = |inner: &mut Ctx<'_>| {
+        (inner.clause, inner.aggregates) = ("FILTER", false);
+        inner.windows = Windows::Refused;
+    };
+    let plan = |filter| {
+        within(ctx, change, |inner| {
+            expr::boolean(qcx, inner, filter, "FILTER")
+        })
+    };
+    function.filter.as_deref().map(plan).transpose()
+}
+
+/// Computes the aggregates in a value over the window's frames.
+pub(crate) fn over(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    function: &Function,
+    over: &WindowType,
+    mut value: Typed,
+) -> Result<Typed, SqlError> {
+    plan_window(qcx, ctx, over, function.name.span())?.take_aggregates(&mut value.expr);
+    Ok(value)
 }
 
 fn plan_window(

@@ -79,9 +79,8 @@ pub(crate) fn by_name(
 
 fn argument(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, index: usize) -> Option<Typed> {
     let value = qcx.inlining.frame.as_ref()?.1.get(index)?.clone();
-    let levels = std::iter::successors(ctx.env.outer, |outer| outer.env.outer).count();
     Some(Typed {
-        expr: value.expr.shifted(levels),
+        expr: value.expr.shifted(ctx.levels()),
         ..value
     })
 }

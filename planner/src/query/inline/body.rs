@@ -5,8 +5,7 @@ use super::{BodyPlan, InlineMode, Inlining, arguments, result};
 use crate::hir::{Hir, HirScalar};
 use crate::params::ParamTypes;
 use crate::query::order::input::as_source;
-use crate::query::row_security::Reader;
-use crate::query::{Ctx, Env, QueryContext, needs, plan_query, retype, scalar_for};
+use crate::query::{Ctx, Env, PlannedQuery, QueryContext, needs, plan_query, retype, scalar_for};
 use crate::scope::{Scope, ScopeColumn};
 use crate::session::SessionView;
 use crate::types::DeclaredType;
@@ -14,6 +13,7 @@ use crate::types::coerce::Typed;
 use catalog::functions::{BodyForm, TypeRef, UserFunction};
 use plan::scalar::EvalCtx;
 use repr::{SqlError, SqlState, SqlType};
+use std::rc::Rc;
 use std::sync::Arc;
 use syntax::ast::clauses::Clauses;
 use syntax::ast::sql::Query;
@@ -80,8 +80,7 @@ pub(super) fn plan(
             value: Typed { expr, ..value },
         });
     }
-    let is_canonical = function.body.form != BodyForm::String;
-    inside(qcx, function, is_canonical, |inner| {
+    inside(qcx, function, Text::Body, |inner| {
         rows(inner, call, in_order)
     })
     .map_err(|e| e.at(call.at))
@@ -93,7 +92,9 @@ pub(super) fn default(
     sql: &str,
     to: &DeclaredType,
 ) -> Result<Typed, SqlError> {
-    inside(qcx, function, true, |inner| plan_default(inner, sql, to))
+    inside(qcx, function, Text::Default, |inner| {
+        plan_default(inner, sql, to)
+    })
 }
 
 pub(crate) fn plan_default(
@@ -106,14 +107,23 @@ pub(crate) fn plan_default(
     result::cast(qcx, value, to)
 }
 
+/// A part of a function's definition.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Text {
+    Body,
+    /// The default of a parameter, which the caller evaluates.
+    Default,
+}
+
 /// Runs `f` with a planner for a text of the function, and passes on what that has noted.
 pub(crate) fn inside<T>(
     qcx: &QueryContext<'_>,
     function: &UserFunction,
-    is_canonical: bool,
+    text: Text,
     f: impl FnOnce(&mut QueryContext<'_>) -> Result<T, SqlError>,
 ) -> Result<T, SqlError> {
     let Inlining { mode, stack, .. } = &qcx.inlining;
+    let is_canonical = text == Text::Default || function.body.form != BodyForm::String;
     if stack.contains(&function.id) {
         return Err(SqlError::new(
             SqlState::STATEMENT_TOO_COMPLEX,
@@ -139,11 +149,23 @@ pub(crate) fn inside<T>(
     if let Some(path) = &function.options.search_path {
         session.search_path = path;
     }
+    let owner = session.catalog.role(function.owner);
+    let definer = owner.filter(|_| function.options.is_definer && text == Text::Body);
+    if let Some(owner) = definer.filter(|_| !is_definition) {
+        session.current_user = &owner.name;
+    }
     let mut inner = QueryContext::new(&session, ParamTypes::forbidden());
     inner.stored = is_canonical;
-    inner.reader = qcx.reader.as_ref().map(Reader::in_function);
+    inner.reader =
+        (qcx.reader.as_ref()).map(|reader| reader.in_function(definer.map(|owner| owner.id)));
     inner.inlining = Inlining {
         mode: *mode,
+        is_maintained: qcx.inlining.is_maintained.clone(),
+        routines: if stack.is_empty() {
+            Rc::default()
+        } else {
+            Rc::clone(&qcx.inlining.routines)
+        },
         stack: [&stack[..], &[function.id]].concat(),
         ..Inlining::default()
     };
@@ -165,7 +187,15 @@ pub(crate) fn inside<T>(
     let (mut needed, mut named) = (inner.take_needs(), inner.take_mentions());
     if has_unchecked_names {
         named.look_up_own_names();
-        named.looked_up.iter().for_each(|id| needed.look_up(*id));
+        let own = named
+            .looked_up
+            .iter()
+            .filter(|(_, definer)| definer.is_none());
+        own.for_each(|(id, _)| needed.look_up(*id));
+    }
+    if definer.is_some() {
+        needed = needed.of_definer(session.catalog, function.id);
+        named.set_definer(function.id);
     }
     needs::note_of_call(qcx, needed)?;
     if let Some(mentions) = &qcx.mentions {
@@ -176,18 +206,14 @@ pub(crate) fn inside<T>(
 
 fn rows(qcx: &mut QueryContext<'_>, call: &Call, in_order: bool) -> Result<BodyPlan, SqlError> {
     qcx.inlining.frame = Some((Arc::clone(&call.function), arguments::placeholders(call)));
-    let columns = call
-        .args
-        .iter()
-        .map(|arg| ScopeColumn::nameless(arg.ty.clone().nullable(true)));
-    let row = Scope {
-        columns: columns.collect(),
-        ..Scope::default()
-    };
-    let around = Ctx::new(&row, Env::root(), "SELECT");
     let (query, clauses) = parse(&call.function.body.sql)?;
     qcx.clauses = clauses;
-    let mut planned = plan_query(qcx, &query, Env::inside(&around), in_order)?;
+    let mut planned = over_row(
+        qcx,
+        &query,
+        call.args.iter().map(|arg| arg.ty.clone()),
+        in_order,
+    )?;
     let (arity, types) = (planned.arity, result::column_types(qcx, call));
     for (at, column) in planned.scope.columns[..arity].iter_mut().enumerate() {
         if column.ty.ty == SqlType::Unknown {
@@ -212,6 +238,27 @@ fn rows(qcx: &mut QueryContext<'_>, call: &Call, in_order: bool) -> Result<BodyP
         .map(|key| (*key, type_of(key.column)))
         .collect();
     Ok(BodyPlan { hir, order, value })
+}
+
+/// Plans a query of a routine as a subquery of a row with these columns.
+pub(crate) fn over_row(
+    qcx: &QueryContext<'_>,
+    query: &Query,
+    columns: impl Iterator<Item = SqlType>,
+    in_order: bool,
+) -> Result<PlannedQuery, SqlError> {
+    let row = Scope {
+        columns: columns
+            .map(|ty| ScopeColumn::nameless(ty.nullable(true)))
+            .collect(),
+        ..Scope::default()
+    };
+    plan_query(
+        qcx,
+        query,
+        Env::inside(&Ctx::new(&row, Env::root(), "SELECT")),
+        in_order,
+    )
 }
 
 /// The expressions of a query that has no other clause.

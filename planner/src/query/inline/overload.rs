@@ -30,6 +30,20 @@ pub(super) struct Call {
     pub places: Vec<usize>,
 }
 
+impl Call {
+    /// Gives a polymorphic result the field names of the argument from which it has its type.
+    pub fn with_names(&self, value: Typed) -> Typed {
+        let mut args = self.function.called_with().zip(&self.args);
+        let named =
+            args.find(|(parameter, arg)| parameter.ty.is_polymorphic() && arg.names.are_known());
+        match named.filter(|_| self.function.returns.is_polymorphic() && !self.function.returns_set)
+        {
+            Some((_, arg)) => value.named(arg.names.clone()),
+            None => value,
+        }
+    }
+}
+
 /// How an argument finds its parameter.
 #[derive(PartialEq)]
 enum Notation {
@@ -325,6 +339,7 @@ fn note_call(
             id,
             place: start..end,
             names_item,
+            definer: None,
         });
     }
     needs::note_call(qcx, id)

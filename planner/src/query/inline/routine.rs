@@ -6,15 +6,18 @@
 //! | `read_routine` | only reads | the session, once for equal arguments, in no order |
 //! | `call_routine` | may do anything | the session, for one row after another |
 //!
+//! A dataflow can only use the first. The queries of a body become subqueries there.
+//!
 //! A set is an array of records with one field.
 
-use super::InlineMode;
 use super::overload::{self, Call};
+use super::{BodyPlan, InlineMode};
 use crate::hir::{Hir, HirScalar};
 use crate::query::function::sequence_fn::count_routine_call;
 use crate::query::{Ctx, Env, QueryContext};
 use crate::routine::effects::{has_effects, raises_notices};
-use crate::routine::{Signature, ValueType, pure};
+use crate::routine::pure::{self, SetForm};
+use crate::routine::{Signature, ValueType};
 use crate::scope::Scope;
 use crate::signature::described;
 use crate::types::coerce::Typed;
@@ -24,6 +27,12 @@ use repr::{Feature, SqlError, SqlState, SqlType};
 use syntax::ast::sql::{Function, FunctionArguments};
 use syntax::error::unsupported_feature;
 
+const UNDEFINED: [SqlState; 3] = [
+    SqlState::UNDEFINED_TABLE,
+    SqlState::UNDEFINED_FUNCTION,
+    SqlState::UNDEFINED_OBJECT,
+];
+
 pub(super) fn check_is_function(qcx: &QueryContext<'_>, call: &Call) -> Result<(), SqlError> {
     let error = if call.function.is_procedure() {
         let message = format!(
@@ -32,6 +41,9 @@ pub(super) fn check_is_function(qcx: &QueryContext<'_>, call: &Call) -> Result<(
         );
         SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
             .with_hint("To call a procedure, use CALL.")
+    } else if call.function.as_aggregate().is_some() {
+        let message = "aggregate functions are not allowed here";
+        SqlError::new(SqlState::GROUPING_ERROR, message)
     } else if call.function.returns == TypeRef::Trigger {
         let message = "trigger functions can only be called as triggers";
         SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
@@ -55,16 +67,30 @@ pub(super) fn unless_inlined<T>(
     }
     let (before, effects) = (qcx.sequence_use.get(), qcx.effects.borrow().len());
     let mut refusal = None;
-    let is_validated = qcx.inlining.mode == InlineMode::Validation;
-    if call.function.is_of_level_2()
-        && (is_validated || !qcx.inlining.stack.contains(&call.function.id))
+    let is_recursive = qcx.inlining.stack.contains(&call.function.id);
+    if is_recursive
+        && qcx.inlining.pure_routine.is_none()
+        && qcx.inlining.mode != InlineMode::Validation
     {
+        // The outer call then runs as a routine, which may call itself.
+        return Err(unsupported_feature(format!(
+            "the recursive function {} here",
+            call.function.name
+        ))
+        .with_hint("Write the recursion as WITH RECURSIVE.")
+        .at(call.at));
+    }
+    let is_validated = qcx.inlining.mode == InlineMode::Validation;
+    if call.function.is_of_level_2() && (is_validated || !is_recursive) {
         match inline() {
             // A subquery is evaluated once for all rows that give it the same values.
             Ok(_) if qcx.sequence_use.get().routines > before.routines => {}
             Err(error) if error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED => {
                 refusal = Some(error)
             }
+            // The writer's search path may lead to the name.
+            Err(error)
+                if ctx.clause.starts_with("DEFAULT") && UNDEFINED.contains(&error.sqlstate) => {}
             inlined => return inlined.map(Ok),
         }
         qcx.sequence_use.set(before);
@@ -102,25 +128,69 @@ fn routine_value(
     call: &Call,
     columns: Option<&[(String, SqlType)]>,
 ) -> Result<Typed, SqlError> {
-    let (function, signature) = (&*call.function, signature_of(qcx, call, columns));
+    let args = call.args.iter().map(|arg| arg.expr.clone()).collect();
+    let value = value_of(
+        qcx,
+        ctx,
+        &call.function,
+        &signature_of(qcx, call, columns),
+        args,
+    );
+    value
+        .map(|value| call.with_names(value))
+        .map_err(|error| error.at(call.at))
+}
+
+pub(super) fn value_of(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    function: &UserFunction,
+    signature: &Signature,
+    mut args: Vec<HirScalar>,
+) -> Result<Typed, SqlError> {
     let mut result = signature.result.clone();
     if function.returns_set {
         let names = FieldNames::of_row([result.names]);
         result = ValueType::from(SqlType::Record(vec![result.ty]).array_of()).named(names);
     }
-    let mut args = Vec::from_iter(call.args.iter().map(|arg| arg.expr.clone()));
-    if let Some(again) = pure::recursion(qcx, &signature, &args, &result.ty) {
+    if let Some(again) = pure::recursion(qcx, signature, &args, &result.ty) {
         return Ok(result.value(again));
     }
     let func = if qcx.inlining.mode == InlineMode::Validation {
         "read_routine"
-    } else if let Some(pure) = pure::plan(qcx, function, &signature) {
-        return Ok(result.value(pure.call(args, result.ty.clone())));
     } else {
-        session_function(qcx, ctx, function).map_err(|error| error.at(call.at))?
+        match pure::plan(qcx, function, signature, SetForm::Array) {
+            Ok(pure) => return Ok(result.value(pure.call(args, result.ty.clone()))),
+            Err(refusal) if qcx.inlining.is_maintained.get() => return Err(refusal),
+            Err(_) => session_function(qcx, ctx, function)?,
+        }
     };
     args.insert(0, signature.literal());
     Ok(result.value(HirScalar::call(func, args, result.ty.clone())))
+}
+
+/// The rows of a set-returning routine in a dataflow, in no order, as a subquery of the caller.
+pub(super) fn maintained_rows(
+    qcx: &QueryContext<'_>,
+    call: &Call,
+    columns: Option<&[(String, SqlType)]>,
+) -> Result<Option<BodyPlan>, SqlError> {
+    let function = &*call.function;
+    if !qcx.inlining.is_maintained.get()
+        || function.is_of_level_2()
+        || qcx.inlining.stack.contains(&function.id)
+    {
+        return Ok(None);
+    }
+    let signature = signature_of(qcx, call, columns);
+    let pure = pure::plan(qcx, function, &signature, SetForm::Relation)
+        .map_err(|error| error.at(call.at))?;
+    let args = call.args.iter().map(|arg| arg.expr.clone()).collect();
+    Ok(Some(BodyPlan {
+        hir: pure.rows(qcx, args, &signature.result.ty)?,
+        order: vec![],
+        value: signature.result.value(HirScalar::column(0)),
+    }))
 }
 
 /// The function by which the session is asked for the value.

@@ -14,6 +14,7 @@ use crate::hir::{Hir, HirScalar, HirWindow};
 use crate::query::{PlannedQuery, QueryContext, as_relation};
 use crate::scope::{Scope, ScopeColumn, ascending};
 use crate::session::SessionView;
+use catalog::Catalog;
 use plan::mir::ColumnOrder;
 use plan::table_func::StepCall;
 use plan::window::{Bound, Exclude, FrameUnits};
@@ -33,7 +34,8 @@ pub(crate) fn is_collector(aggregate: &str) -> bool {
 
 /// Whether the order of the rows of FROM decides about the result. In a rare place that is
 /// overlooked: then rows of functions go by their values.
-pub(crate) fn observes_order(select: &Select) -> bool {
+pub(crate) fn observes_order(catalog: &Catalog, select: &Select) -> bool {
+    let collects = |expr| collects(catalog, expr);
     matches!(select.distinct, Some(Distinct::On(_)))
         || select.qualify.as_ref().is_some_and(collects)
         || select.projection.iter().any(|item| match item {
@@ -66,10 +68,12 @@ pub(crate) fn is_cut(query: &Query) -> bool {
 }
 
 /// Whether the query, or one of its WITH queries, observes the order of what it reads.
-pub(crate) fn any_observes_order(query: &Query) -> bool {
+pub(crate) fn any_observes_order(catalog: &Catalog, query: &Query) -> bool {
     let ctes = query.with.iter().flat_map(|with| &with.cte_tables);
     let mut queries = std::iter::once(query).chain(ctes.map(|cte| &*cte.query));
-    queries.any(|query| matches!(&*query.body, SetExpr::Select(select) if observes_order(select)))
+    queries.any(
+        |query| matches!(&*query.body, SetExpr::Select(select) if observes_order(catalog, select)),
+    )
 }
 
 /// Lets the order of the input decide between the peers of a window, where that leaves its frames
@@ -108,11 +112,19 @@ pub(crate) fn follow_input(call: &mut HirWindow, input: &[ColumnOrder]) {
 }
 
 /// Whether there is a collecting aggregate, or a window without ORDER BY.
-fn collects(expr: &Expr) -> bool {
+fn collects(catalog: &Catalog, expr: &Expr) -> bool {
+    let collects = |expr: &Expr| collects(catalog, expr);
     match expr {
         Expr::Function(function) => {
             let is_one = match function.name.0.last() {
-                Some(ObjectNamePart::Identifier(name)) => is_collector(&fold(name)),
+                Some(ObjectNamePart::Identifier(name)) => {
+                    let name = fold(name);
+                    is_collector(&name)
+                        || catalog
+                            .functions
+                            .named(&name)
+                            .any(|of| of.as_aggregate().is_some())
+                }
                 Some(ObjectNamePart::Function(_)) | None => false,
             };
             let args = match &function.args {

@@ -34,8 +34,8 @@ pub(crate) enum OrderDemand {
 
 impl OrderDemand {
     /// `in_order`: the order of the query's own rows is observed.
-    pub(crate) fn of(query: &Query, in_order: bool) -> OrderDemand {
-        let collects = any_observes_order(query);
+    pub(crate) fn of(catalog: &catalog::Catalog, query: &Query, in_order: bool) -> OrderDemand {
+        let collects = any_observes_order(catalog, query);
         if collects && !mentions(query, "limit") && !mentions(query, "fetch") {
             OrderDemand::Complete
         } else if collects || in_order && !is_aggregation(query) {

@@ -245,7 +245,7 @@ pub(crate) fn with_recursive(
         states: RefCell::new(ctes.iter().map(|_| State::Waiting).collect()),
         planning: RefCell::default(),
         bound: RefCell::default(),
-        demand: OrderDemand::of(query, in_order),
+        demand: OrderDemand::of(qcx.session.catalog, query, in_order),
     };
     let cte = Cte {
         name: String::new(),

@@ -13,7 +13,7 @@ use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use catalog::grants::Privileges;
 use catalog::{Column, Item, ItemKind, Origin, Source, Subject};
-use repr::{Datum, GlobalId, Notice, ShardId, SqlError, SqlState, SqlType};
+use repr::{DatabaseId, Datum, Feature, GlobalId, Notice, ShardId, SqlError, SqlState, SqlType};
 use std::collections::BTreeSet;
 use syntax::ast::sql::{Ident, ObjectName};
 use syntax::ast::{CreateSchema, CreateSource, OptionValue, WithOption};
@@ -70,6 +70,7 @@ pub(crate) fn create_database(
     session: &SessionView<'_>,
     name: &Ident,
     owner: Option<&Ident>,
+    template: Option<&str>,
     if_not_exists: bool,
 ) -> Result<Plan, SqlError> {
     let name = fold(name);
@@ -90,7 +91,35 @@ pub(crate) fn create_database(
         }
         None => session.role()?.id,
     };
-    Ok(Plan::Ddl(DdlPlan::CreateDatabase { name, owner }))
+    // PostgreSQL's own templates are empty.
+    let template = template.filter(|name| !["template0", "template1"].contains(name));
+    Ok(Plan::Ddl(match template {
+        None => DdlPlan::CreateDatabase { name, owner },
+        Some(template) => DdlPlan::CopyDatabase {
+            name,
+            owner,
+            template: template_named(session, template)?,
+        },
+    }))
+}
+
+fn template_named(session: &SessionView<'_>, name: &str) -> Result<DatabaseId, SqlError> {
+    if !session.catalog.level.has(Feature::Routines) {
+        return Err(SqlError::needs_upgrade("CREATE DATABASE with a template"));
+    }
+    let Some(template) = session.catalog.database_by_name(name) else {
+        let message = format!("template database \"{name}\" does not exist");
+        return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
+    };
+    if session
+        .guard()?
+        .check_owner(Subject::Database(template.id))
+        .is_err()
+    {
+        let message = format!("permission denied to copy database \"{name}\"");
+        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+    }
+    Ok(template.id)
 }
 
 pub(crate) fn create_source(

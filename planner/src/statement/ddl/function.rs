@@ -1,6 +1,7 @@
 //! CREATE, ALTER and DROP FUNCTION. Calls are planned in `query::inline`.
 
 mod affected;
+mod aggregate;
 pub mod callers;
 pub(super) mod cascade;
 mod create;
@@ -55,16 +56,20 @@ pub(crate) fn function_statement(
     let (tag, plan) = match statement {
         FunctionStatement::Create(create) => {
             let tag = match create.kind {
-                RoutineKind::Function => "CREATE FUNCTION",
                 RoutineKind::Procedure => "CREATE PROCEDURE",
+                RoutineKind::Function | RoutineKind::Aggregate(_) => "CREATE FUNCTION",
             };
             (tag, create::create(scx, create)?)
+        }
+        FunctionStatement::CreateAggregate(create) => {
+            ("CREATE AGGREGATE", aggregate::create(scx, create)?)
         }
         FunctionStatement::Alter { function, change } => {
             let tag = match function.keyword {
                 RoutineKeyword::Function => "ALTER FUNCTION",
                 RoutineKeyword::Procedure => "ALTER PROCEDURE",
                 RoutineKeyword::Routine => "ALTER ROUTINE",
+                RoutineKeyword::Aggregate => "ALTER AGGREGATE",
             };
             (tag, alter(scx, function, change)?)
         }
@@ -76,6 +81,7 @@ pub(crate) fn function_statement(
             let tag = match functions.first().map(|first| first.keyword) {
                 Some(RoutineKeyword::Procedure) => "DROP PROCEDURE",
                 Some(RoutineKeyword::Routine) => "DROP ROUTINE",
+                Some(RoutineKeyword::Aggregate) => "DROP AGGREGATE",
                 Some(RoutineKeyword::Function) | None => "DROP FUNCTION",
             };
             let drop = plan_drop(scx.session, functions, *if_exists, *cascade)?;
@@ -125,6 +131,9 @@ fn alter(
     guard.check_owner(Subject::Function(old.id))?;
     let mut new = UserFunction::clone(old);
     match change {
+        FunctionChange::Options(_) if old.as_aggregate().is_some() => {
+            return Err(is_aggregate(old));
+        }
         FunctionChange::Options(options) => {
             set_options(session, &mut new, options)?;
             return replace::replace(scx, old, new);
@@ -162,6 +171,11 @@ fn alter(
 fn duplicate(catalog: &Catalog, function: &UserFunction) -> SqlError {
     let message = format!("function {} already exists", described(catalog, function));
     SqlError::new(SqlState::DUPLICATE_FUNCTION, message)
+}
+
+fn is_aggregate(function: &UserFunction) -> SqlError {
+    let message = format!("\"{}\" is an aggregate function", function.name);
+    SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
 }
 
 fn set_options(
@@ -242,6 +256,13 @@ fn plan_drop(
     let (mut plan, guard) = (DropPlan::new(kind), session.guard()?);
     for name in names {
         match session.function(name) {
+            Ok(function)
+                if function.as_aggregate().is_some()
+                    && name.keyword == RoutineKeyword::Function =>
+            {
+                return Err(is_aggregate(function)
+                    .with_hint("Use DROP AGGREGATE to drop aggregate functions."));
+            }
             Ok(function) => {
                 if guard.check_owner(Subject::Schema(function.schema)).is_err() {
                     guard.check_owner(Subject::Function(function.id))?;

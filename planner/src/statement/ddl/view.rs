@@ -60,6 +60,7 @@ pub(crate) fn create_view(
     let planner = QueryContext::of_definition(scx.session)
         .with_clauses(scx.clauses.clone())
         .with_reader(None);
+    planner.inlining.is_maintained.set(create.materialized);
     let (hir, mut desc) = root_relation(&planner, &create.query)?;
     if planner.is_random() {
         // The view would mean something else each time it is used.
@@ -314,8 +315,8 @@ fn check_scalars(mir: &Mir, level: Level) -> Result<(), SqlError> {
     });
     if runs_statements {
         return Err(
-            unsupported_feature("maintaining a function that runs statements").with_hint(
-                "A maintained function may compute with its arguments, or be one query in SQL.",
+            unsupported_feature("maintaining a plain view whose function runs statements").with_hint(
+                "Call the function in the materialized view or the subscription itself, or materialize that view.",
             ),
         );
     }
@@ -354,6 +355,7 @@ fn function_name(value: &Unmaterializable) -> &'static str {
     match value {
         Unmaterializable::MzNow => "mz_now",
         Unmaterializable::Now => "now",
+        Unmaterializable::Clock => "clock_timestamp",
         Unmaterializable::CurrentDatabase => "current_database",
         Unmaterializable::CurrentUser => "current_user",
         Unmaterializable::SessionUser => "session_user",

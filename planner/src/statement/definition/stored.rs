@@ -82,10 +82,14 @@ pub fn plan_stored_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<M
         sql,
         &view.unwrap_or_default(),
         ViewReadOptions {
-            is_materialized: catalog.item(id).is_some_and(|item| item.plan().is_some()),
+            is_materialized: is_materialized(catalog, id),
             ..ViewReadOptions::default()
         },
     )
+}
+
+fn is_materialized(catalog: &Catalog, id: GlobalId) -> bool {
+    catalog.item(id).is_some_and(|item| item.plan().is_some())
 }
 
 /// As [`plan_stored_query`]. The columns of a plain view are followed by the sort keys that are not
@@ -164,6 +168,10 @@ pub fn mentions_of_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<M
         let planner = QueryContext::of_stored(session)
             .with_clauses(clauses)
             .with_mentions();
+        planner
+            .inlining
+            .is_maintained
+            .set(is_materialized(catalog, id));
         root_relation(&planner, &query)?;
         Ok(planner.take_mentions())
     })
@@ -232,6 +240,7 @@ fn resolve_as(
         let planner = QueryContext::of_stored(session)
             .with_clauses(clauses)
             .with_reader(reading.reader);
+        planner.inlining.is_maintained.set(reading.is_materialized);
         if reading.any_time {
             read_at_any_time(&planner);
         }

@@ -61,6 +61,12 @@ pub(super) enum Holder {
         /// The nearest materialized view between the statement and the relation.
         maintained: Option<GlobalId>,
     },
+    /// The owner of a SECURITY DEFINER function whose body is part of the plan.
+    Definer {
+        function: GlobalId,
+        owner: RoleId,
+        maintained: Option<GlobalId>,
+    },
 }
 
 /// How a statement accesses a relation. For a view, this decides how its inputs are accessed.
@@ -93,10 +99,20 @@ impl Holder {
         })
     }
 
+    /// The holder for a name in the body of `definer`, or else this one.
+    fn or_definer(self, catalog: &Catalog, definer: Option<GlobalId>) -> Holder {
+        let function = definer.and_then(|id| catalog.functions.get(id));
+        function.map_or(self, |function| Holder::Definer {
+            function: function.id,
+            owner: function.owner,
+            maintained: self.maintained(),
+        })
+    }
+
     pub fn maintained(self) -> Option<GlobalId> {
         match self {
             Holder::Session | Holder::Invoker => None,
-            Holder::View { maintained, .. } => maintained,
+            Holder::View { maintained, .. } | Holder::Definer { maintained, .. } => maintained,
         }
     }
 
@@ -104,6 +120,9 @@ impl Holder {
         match self {
             Holder::Session | Holder::Invoker => current_user,
             Holder::View { view, owner, .. } => catalog.item(view).map_or(owner, |view| view.owner),
+            Holder::Definer {
+                function, owner, ..
+            } => catalog.functions.get(function).map_or(owner, |of| of.owner),
         }
     }
 }
@@ -138,6 +157,13 @@ impl Need {
         }
         needs.push(need(by, table));
         needs
+    }
+
+    pub fn of_session(self) -> Need {
+        Need {
+            by: Holder::Session,
+            ..self
+        }
     }
 
     /// Whether it asks for no privilege, only that no policy applies.
@@ -187,8 +213,9 @@ impl Needs {
     /// The needs of the statement that would create this materialized view or index.
     pub(super) fn of_maintaining(item: &Item, catalog: &Catalog) -> Result<Needs, SqlError> {
         let mut needs = Needs::of_calls(item, catalog)?;
-        for id in inputs_of(item, catalog)? {
-            needs.read_columns(id, &columns_read(item, id, catalog)?);
+        for (id, definer) in inputs_of(item, catalog)? {
+            let by = Holder::Session.or_definer(catalog, definer);
+            needs.add(Need::read(by, id), &columns_read(item, id, catalog)?);
         }
         needs.add_inputs(catalog)?;
         Ok(needs)
@@ -196,13 +223,40 @@ impl Needs {
 
     /// The needs of the functions that a view calls.
     fn of_calls(view: &Item, catalog: &Catalog) -> Result<Needs, SqlError> {
-        let (mentions, mut needs) = (view_mentions(catalog, view)?, Needs::default());
-        mentions.calls.iter().for_each(|call| needs.call(call.id));
-        for id in mentions.inlined_relations() {
-            needs.read_columns(id, &Columns::mentioned(&mentions, id));
+        let mentions = view_mentions(catalog, view)?;
+        let mut needs = Needs::of_names(&mentions, catalog);
+        for relation in mentions.inlined_relations() {
+            let by = Holder::Session.or_definer(catalog, relation.definer);
+            needs.add(
+                Need::read(by, relation.id),
+                &Columns::mentioned(&mentions, relation.id),
+            );
         }
-        mentions.looked_up.iter().for_each(|id| needs.look_up(*id));
         Ok(needs)
+    }
+
+    /// EXECUTE on the functions of a text, and USAGE for the names in their bodies.
+    fn of_names(mentions: &Mentions, catalog: &Catalog) -> Needs {
+        let mut needs = Needs::default();
+        let mut add = |relation, definer, enough, usage| {
+            let by = Holder::Session.or_definer(catalog, definer);
+            needs.add(
+                Need {
+                    by,
+                    relation,
+                    enough,
+                    usage,
+                },
+                &Columns::Relation,
+            );
+        };
+        for call in &mentions.calls {
+            add(call.id, call.definer, Privileges::EXECUTE, AccessKind::Read);
+        }
+        for &(id, definer) in &mentions.looked_up {
+            add(id, definer, Privileges::USAGE, AccessKind::LookUp);
+        }
+        needs
     }
 
     /// The needs of a policy's condition, which applies to `by`.
@@ -211,9 +265,7 @@ impl Needs {
         by: Holder,
         catalog: &Catalog,
     ) -> Result<Needs, SqlError> {
-        let mut needs = Needs::default();
-        mentions.calls.iter().for_each(|call| needs.call(call.id));
-        mentions.looked_up.iter().for_each(|id| needs.look_up(*id));
+        let mut needs = Needs::of_names(mentions, catalog);
         for relation in mentions.relations.iter().skip(1) {
             let is_in_function = relation.place.is_empty();
             let by = if is_in_function || by == Holder::Session {
@@ -325,9 +377,18 @@ impl Needs {
         self.held_by(Holder::Invoker)
     }
 
-    fn held_by(&self, by: Holder) -> Needs {
+    /// The same needs, of the body of a SECURITY DEFINER function.
+    pub(crate) fn of_definer(&self, catalog: &Catalog, function: GlobalId) -> Needs {
+        self.held_by(Holder::Session.or_definer(catalog, Some(function)))
+    }
+
+    fn held_by(&self, holder: Holder) -> Needs {
         let mut held = Needs::default();
         for (need, columns) in &self.0 {
+            let by = match need.by {
+                definer @ Holder::Definer { .. } => definer,
+                Holder::Session | Holder::Invoker | Holder::View { .. } => holder,
+            };
             held.add(Need { by, ..*need }, columns);
         }
         held
@@ -497,9 +558,7 @@ impl Needs {
 
     fn add_reads(&mut self, mut reads: BTreeSet<GlobalId>) {
         for need in self.0.keys() {
-            if matches!(need.by, Holder::Session | Holder::Invoker)
-                && need.usage == AccessKind::Read
-            {
+            if !matches!(need.by, Holder::View { .. }) && need.usage == AccessKind::Read {
                 reads.remove(&need.relation);
             }
         }
@@ -551,19 +610,19 @@ impl Needs {
                 for relation in view_mentions(catalog, view)?.inlined_relations() {
                     let need = Need {
                         usage: AccessKind::Bypass,
-                        ..Need::read(by, relation)
+                        ..Need::read(by.or_definer(catalog, relation.definer), relation.id)
                     };
                     self.add(need, &Columns::ANY);
                 }
             }
-            for relation in inputs_of(view, catalog)? {
+            for (relation, definer) in inputs_of(view, catalog)? {
                 let kind = catalog.item(relation).map(|input| &input.kind);
                 let has_no_lock = matches!(kind, Some(ItemKind::MaterializedView(_)));
                 if need.usage == AccessKind::Lock && has_no_lock {
                     continue;
                 }
                 let input = Need {
-                    by,
+                    by: by.or_definer(catalog, definer),
                     relation,
                     ..need
                 };
@@ -580,8 +639,12 @@ impl Needs {
 }
 
 /// The relations that a view reads. The catalog does not list the system relations among them: only
-/// its text tells. A materialized view has none, and a superuser may read them all.
-fn inputs_of(view: &Item, catalog: &Catalog) -> Result<BTreeSet<GlobalId>, SqlError> {
+/// its text tells. A materialized view has none, and a superuser may read them all. Each relation comes
+/// with the SECURITY DEFINER function that reads it, if one does.
+fn inputs_of(
+    view: &Item,
+    catalog: &Catalog,
+) -> Result<BTreeSet<(GlobalId, Option<GlobalId>)>, SqlError> {
     let has_rows = |id: &GlobalId| catalog.item(*id).is_some_and(|i| i.columns().is_some());
     let mut inputs: BTreeSet<GlobalId> = view.depends_on.iter().copied().filter(has_rows).collect();
     let is_superuser = catalog.role(view.owner).is_some_and(|role| role.superuser);
@@ -592,7 +655,18 @@ fn inputs_of(view: &Item, catalog: &Catalog) -> Result<BTreeSet<GlobalId>, SqlEr
             plan_ordered_query(catalog, view.id, &plain.query_sql, false, None)?.depends_on(),
         );
     }
-    Ok(inputs)
+    let mut readers = BTreeSet::new();
+    if view.plan().is_some() && catalog.functions.iter().any(|of| of.options.is_definer) {
+        let named = view_mentions(catalog, view)?.relations.into_iter();
+        readers.extend(
+            named
+                .filter(|of| inputs.contains(&of.id))
+                .map(|of| (of.id, of.definer)),
+        );
+        inputs.retain(|id| readers.iter().all(|(named, _)| named != id));
+    }
+    readers.extend(inputs.into_iter().map(|id| (id, None)));
+    Ok(readers)
 }
 
 /// The columns of an input that a view reads. Only the view's text tells, so that is planned only if

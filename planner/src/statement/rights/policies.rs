@@ -9,6 +9,7 @@ use super::{Authorizer, Needs, name_of};
 use crate::mir::time::{logical_now, reads_time, replace_now};
 use crate::plans::{CopyToSource, DdlPlan, DeclareSource, Plan, QueryPlan, SelectPlan, WritePlan};
 use crate::query::row_security::{infinite_recursion, mentions_of_condition};
+use crate::routine::effects::with_callees;
 use crate::session::SessionView;
 use crate::statement::plan_stored_query;
 use catalog::functions::UserFunction;
@@ -138,10 +139,8 @@ impl PolicySearch<'_> {
             self.visit(&needs)?;
             self.needs.extend(&needs);
             self.found.has_subquery |= mentions.relations.len() > 1;
-            let functions = mentions
-                .calls
-                .iter()
-                .filter_map(|call| catalog.functions.get(call.id));
+            let functions =
+                with_callees(catalog, mentions.calls.iter().map(|call| call.id), |_| true);
             let views = needs
                 .iter()
                 .filter_map(|need| catalog.item(need.relation))
@@ -150,7 +149,7 @@ impl PolicySearch<'_> {
                 views: views.map(|view| (view.id, view.version)).collect(),
                 is_permissive: policy.is_permissive,
                 sql: sql.to_owned(),
-                functions: functions.cloned().collect(),
+                functions: functions.into_iter().cloned().collect(),
             });
         }
         self.path.pop();

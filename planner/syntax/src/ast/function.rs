@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP of functions and procedures.
+//! CREATE, ALTER and DROP of functions, procedures and aggregates.
 
 use catalog::functions::{Body, Language, Mode, Parallel, RoutineKind, Volatility};
 use sqlparser::ast::{DataType, Ident, ObjectName};
@@ -6,6 +6,7 @@ use sqlparser::ast::{DataType, Ident, ObjectName};
 #[derive(Clone, Debug, PartialEq)]
 pub enum FunctionStatement {
     Create(Box<CreateFunction>),
+    CreateAggregate(Box<CreateAggregate>),
     Alter {
         function: FunctionName,
         change: FunctionChange,
@@ -29,6 +30,19 @@ pub struct CreateFunction {
     pub returns_set: bool,
     pub options: Vec<FunctionOption>,
     pub body: Body,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct CreateAggregate {
+    pub or_replace: bool,
+    pub name: ObjectName,
+    pub parameters: Vec<FunctionParameter>,
+    pub state: FunctionType,
+    pub initial: Option<String>,
+    pub transition: ObjectName,
+    pub finish: Option<ObjectName>,
+    pub passes_extra: bool,
+    pub parallel: Parallel,
 }
 
 /// A function that exists. Its parameters may be left out if no other one has its name.
@@ -95,6 +109,7 @@ pub enum RoutineKeyword {
     Function,
     Procedure,
     Routine,
+    Aggregate,
 }
 
 impl RoutineKeyword {
@@ -103,6 +118,7 @@ impl RoutineKeyword {
             RoutineKeyword::Function => "function",
             RoutineKeyword::Procedure => "procedure",
             RoutineKeyword::Routine => "routine",
+            RoutineKeyword::Aggregate => "aggregate",
         }
     }
 
@@ -111,6 +127,7 @@ impl RoutineKeyword {
             RoutineKeyword::Function => *kind != RoutineKind::Procedure,
             RoutineKeyword::Procedure => *kind == RoutineKind::Procedure,
             RoutineKeyword::Routine => true,
+            RoutineKeyword::Aggregate => matches!(kind, RoutineKind::Aggregate(_)),
         }
     }
 }

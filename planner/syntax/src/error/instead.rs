@@ -12,7 +12,6 @@ const INSTEAD: &[(&str, &str)] = &[
     ),
     ("CREATE FUNCTION", "Write it in LANGUAGE sql or plpgsql."),
     ("CREATE PROCEDURE", "Write it in LANGUAGE sql or plpgsql."),
-    ("CREATE AGGREGATE", "Combine the aggregates that there are."),
     (
         "CREATE OPERATOR",
         "Write the expression that the operator stands for.",

@@ -1,5 +1,6 @@
 //! Statements that create, change and drop objects.
 
+mod aggregate;
 pub(super) mod alter;
 pub(super) mod comment;
 mod constraint_notes;

@@ -66,14 +66,12 @@ pub fn parse_body(text: &str) -> Result<Body, SqlError> {
             depth: 0,
             line: (0, 1),
         };
-        let conflict = parser.options()?;
-        let label = parser.label()?;
-        let block = parser.whole_block(label)?;
-        parser.take(&Token::SemiColon);
-        match parser.peek() {
-            Some(token) => Err(parser.source.syntax_error(token)),
-            None => Ok(Body { block, conflict }),
-        }
+        parser.body().map_err(|error| {
+            error.within(format_args!(
+                "compilation of PL/pgSQL near line {}",
+                parser.line()
+            ))
+        })
     });
     parsed.map_err(SqlError::without_position)
 }
@@ -96,6 +94,17 @@ struct BodyParser<'t> {
 }
 
 impl BodyParser<'_> {
+    fn body(&mut self) -> Parse<Body> {
+        let conflict = self.options()?;
+        let label = self.label()?;
+        let block = self.whole_block(label)?;
+        self.take(&Token::SemiColon);
+        match self.peek() {
+            Some(token) => Err(self.source.syntax_error(token)),
+            None => Ok(Body { block, conflict }),
+        }
+    }
+
     /// The options before the outermost block. Only one of them has an effect.
     fn options(&mut self) -> Parse<VariableConflict> {
         let mut conflict = VariableConflict::default();

@@ -198,7 +198,9 @@ impl State {
                     .item(*relation)
                     .cloned()
                     .ok_or(Outcome::CatalogMoved)?;
-                self.update_item(&item, ts)?
+                if !Bug::TriggersKeepVersion.is_active() {
+                    self.update_item(&item, ts)?
+                }
             }
             CatalogOp::Audit(events) => {
                 for event in events {

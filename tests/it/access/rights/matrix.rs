@@ -42,6 +42,11 @@ fn columns() {
 }
 
 #[test]
+fn routines() {
+    agrees_with_postgres("routines");
+}
+
+#[test]
 fn functions() {
     agrees_with_postgres("functions");
 }

@@ -4,12 +4,16 @@
 //! job is harmless as a candidate, but a running one in the same lane is not. The reads of the query
 //! do not tell these two uses of the table apart. So the query runs once more, *pinned* to the keys
 //! that it has returned: the reads of that run are all that makes these rows match.
+//!
+//! Where it can be found, the locked use of the table is replaced by the returned rows. The other uses then
+//! have constants in their conditions, and record the narrowest reads.
 
 use super::Table;
 use crate::prepare::compile_part;
 use crate::query::read_rows;
 use optimizer::optimize::bind_mir;
-use plan::{Finishing, ScalarExpr};
+use plan::mir::Id;
+use plan::{Finishing, Mir, ScalarExpr};
 use planner::Plan;
 use planner::mir::expr;
 use planner::plans::{QueryPlan, SelectPlan};
@@ -20,6 +24,8 @@ use session::statement::compiled::Compiled;
 use session::statement::params::Params;
 use session::transaction::failure::Failure;
 use session::transaction::reads::Reads;
+use session::transaction::row_access::{CoveredBy, RowAccess};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// A query with more rows keeps its own reads.
@@ -37,7 +43,18 @@ pub(super) async fn reads(
         return rows.is_empty().then(Reads::default);
     }
     let scope = attempt.txn.reads_mut().open_scope();
-    let ran = run(attempt, pin(plan, params, tables, rows), point).await;
+    let mut pinned = pin(plan, params, tables, rows);
+    for table in tables {
+        put_rows(
+            attempt,
+            &mut pinned.mir,
+            &plan.finishing,
+            table,
+            rows,
+            point,
+        );
+    }
+    let ran = run(attempt, pinned, point).await;
     let reads = attempt.txn.reads_mut().close_scope(scope);
     ran.ok().map(|()| reads)
 }
@@ -78,5 +95,98 @@ fn pin(plan: &SelectPlan, params: &Params, tables: &[Table<'_>], rows: &[Row]) -
         desc: RelationDesc::default(),
         as_of: None,
         effects: vec![],
+    }
+}
+
+/// Replaces the locked use of a table by the rows that have the returned keys.
+fn put_rows(
+    attempt: &Attempt<'_>,
+    query: &mut Mir,
+    finishing: &Finishing,
+    table: &Table<'_>,
+    rows: &[Row],
+    point: &ReadPoint,
+) -> Option<()> {
+    let (key, _) = table.key.as_ref()?;
+    let locked = source_of(query, finishing.project[*key.places.first()?], &[])?;
+    if !matches!(locked, Mir::Get { id, .. } if *id == Id::Global(table.of.table)) {
+        return None;
+    }
+    let (types, locked) = (locked.types(), std::ptr::from_ref(locked));
+    let (state, ts) = attempt.txn.snapshot().view(point);
+    let (stored, mut found) = (state.shard(table.shard)?.read(CoveredBy::Nothing), vec![]);
+    for value in BTreeSet::from_iter(rows.iter().filter_map(|row| table.key_of(&row.unpack()))) {
+        let before = found.len();
+        stored
+            .lookup(key.space as usize, value.as_ref(), ts, |row, count| {
+                found.push((row.to_row(), count))
+            })
+            .ok()?;
+        // The transaction's own rows may not be there yet.
+        (found.len() > before).then_some(())?;
+    }
+    let mut constant = Some(Mir::Constant {
+        rows: Ok(found),
+        types,
+    });
+    query.visit_mut_post(&mut |node| {
+        if let Some(constant) = constant.take_if(|_| std::ptr::eq(node, locked)) {
+            *node = constant;
+        }
+    });
+    Some(())
+}
+
+/// The only `Get` from which a column has its values. `None` also if other rows of that may decide
+/// whether one of them is returned, as below LIMIT.
+fn source_of<'a>(node: &'a Mir, column: usize, bindings: &[(u64, &'a Mir)]) -> Option<&'a Mir> {
+    match node {
+        Mir::Get {
+            id: Id::Global(_), ..
+        } => Some(node),
+        Mir::Get {
+            id: Id::Local(read),
+            ..
+        } => {
+            let (_, value) = bindings.iter().rfind(|(id, _)| id == read)?;
+            source_of(value, column, bindings)
+        }
+        Mir::Let { id, value, body } => {
+            source_of(body, column, &[bindings, &[(*id, &**value)]].concat())
+        }
+        Mir::Project { input, outputs } => source_of(input, outputs[column], bindings),
+        Mir::Map { input, .. }
+        | Mir::FlatMap { input, .. }
+        | Mir::Filter { input, .. }
+        | Mir::Negate { input }
+        | Mir::Barrier { input } => source_of(
+            input,
+            Some(column).filter(|at| *at < input.arity())?,
+            bindings,
+        ),
+        Mir::Join { inputs, .. } => {
+            let mut columns = inputs
+                .iter()
+                .flat_map(|input| (0..input.arity()).map(move |at| (input, at)));
+            columns
+                .nth(column)
+                .and_then(|(input, at)| source_of(input, at, bindings))
+        }
+        Mir::Union { inputs } => {
+            let mut sources = inputs
+                .iter()
+                .map(|input| source_of(input, column, bindings));
+            let first = sources.next()??;
+            sources
+                .all(|other| other.is_some_and(|other| std::ptr::eq(first, other)))
+                .then_some(first)
+        }
+        Mir::Constant { .. }
+        | Mir::Reduce { .. }
+        | Mir::TopK { .. }
+        | Mir::Threshold { .. }
+        | Mir::ArrangeBy { .. }
+        | Mir::Recursive { .. }
+        | Mir::Window { .. } => None,
     }
 }

@@ -27,7 +27,7 @@ pub(super) fn goes_by_row(steps: &LateSteps) -> bool {
     steps
         .triggers
         .as_ref()
-        .is_some_and(|triggers| triggers.call_by_row())
+        .is_some_and(|triggers| triggers.call_by_row() || triggers.replace_writes())
         || steps
             .sequences
             .iter()
@@ -37,7 +37,7 @@ pub(super) fn goes_by_row(steps: &LateSteps) -> bool {
 
 /// Returns the number of rows that were written.
 pub(super) async fn insert_by_row(attempt: &mut Attempt<'_>, copy: CopyIn) -> Result<u64> {
-    let (Some(steps), Some(shard)) = (&copy.late, copy.item.shard()) else {
+    let Some(steps) = &copy.late else {
         return Err(SqlError::internal("COPY has no steps for its rows"));
     };
     let ((rows, origins), mut count) = (copy.decoder.into_rows(), 0);
@@ -46,10 +46,12 @@ pub(super) async fn insert_by_row(attempt: &mut Attempt<'_>, copy: CopyIn) -> Re
     for row in rows {
         attempt.cancel.check()?;
         let point = known_point(attempt.adapter, attempt.txn);
-        let Some(row) = pass(attempt, steps, vec![row], &origins, copy.item.id, &point)
+        let passed = pass(attempt, steps, vec![row], &origins, copy.item.id, &point)
             .await?
-            .pop()
-        else {
+            .pop();
+        // As in PostgreSQL, the rows of a view count whatever its triggers return.
+        count += u64::from(passed.is_some() || copy.item.shard().is_none());
+        let Some((row, shard)) = passed.zip(copy.item.shard()) else {
             continue;
         };
         let point = known_point(attempt.adapter, attempt.txn);
@@ -63,7 +65,6 @@ pub(super) async fn insert_by_row(attempt: &mut Attempt<'_>, copy: CopyIn) -> Re
             WriteKind::Insert,
         );
         written.map_err(|error| row.locate(error, &origins))?;
-        count += 1;
     }
     attempt.txn.current_mut().set_only_calls(false);
     Ok(count)

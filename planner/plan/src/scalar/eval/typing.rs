@@ -116,7 +116,9 @@ impl Unmaterializable {
     pub fn typ(&self) -> ColumnType {
         match self {
             Unmaterializable::MzNow => SqlType::MzTimestamp.nullable(false),
-            Unmaterializable::Now => SqlType::TimestampTz(None).nullable(false),
+            Unmaterializable::Now | Unmaterializable::Clock => {
+                SqlType::TimestampTz(None).nullable(false)
+            }
             Unmaterializable::CurrentDatabase
             | Unmaterializable::CurrentUser
             | Unmaterializable::SessionUser => SqlType::Name.nullable(false),

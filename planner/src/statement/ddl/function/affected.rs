@@ -106,6 +106,7 @@ impl Affected {
             || function
                 .types()
                 .filter_map(TypeRef::object)
+                .chain(function.support_functions())
                 .any(|id| self.objects.contains(&id))
     }
 

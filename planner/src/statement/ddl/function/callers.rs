@@ -170,9 +170,12 @@ pub fn callers(catalog: &Catalog, affected: &Affected) -> Callers {
         .filter(|f| affected.has_function(catalog, f))
     {
         let bindings = all.entry(Caller::Function(function.id)).or_default();
-        bindings
-            .objects
-            .extend(function.types().filter_map(TypeRef::object));
+        bindings.objects.extend(
+            function
+                .types()
+                .filter_map(TypeRef::object)
+                .chain(function.support_functions()),
+        );
         for own in function_mentions(catalog, function) {
             bindings.add(own.map(|own| {
                 let mut mentions = Mentions::default();
@@ -342,9 +345,11 @@ impl Bindings {
                 self.calls.extend(mentions.calls.iter().map(|call| call.id));
                 self.objects
                     .extend(self.calls.iter().chain(&mentions.inlined_objects));
-                self.objects.extend(mentions.inlined_relations());
+                self.objects
+                    .extend(mentions.inlined_relations().map(|of| of.id));
                 self.fields.extend(mentions.inlined_fields);
-                self.looked_up.extend(mentions.looked_up);
+                self.looked_up
+                    .extend(mentions.looked_up.iter().map(|(id, _)| id));
                 self.columns.extend(mentions.inlined_columns);
             }
             Err(error) => self.error = Some(error),
@@ -407,7 +412,10 @@ impl Caller {
 /// The name of a function, a type or an item in messages.
 pub(crate) fn object_name(catalog: &Catalog, id: GlobalId) -> String {
     match catalog.functions.get(id) {
-        Some(function) => format!("{} {}", function.kind.name(), described(catalog, function)),
+        Some(function) if function.is_procedure() => {
+            format!("procedure {}", described(catalog, function))
+        }
+        Some(function) => format!("function {}", described(catalog, function)),
         None if catalog.types.get(id).is_some() => name_of(catalog, &Subject::Type(id)),
         None => name_of(catalog, &Subject::Item(id)),
     }

@@ -13,10 +13,11 @@ use crate::statement::ddl::temporary::are_temporary;
 use crate::statement::ddl::view::independent_text;
 use catalog::Subject;
 use catalog::functions::{
-    BodyForm, Language, Mode, Options, Parameter, RoutineKind, TypeRef, UserFunction,
+    Body, BodyForm, Language, Mode, Options, Parameter, RoutineKind, TypeRef, UserFunction,
 };
 use repr::{Feature, GlobalId, SqlError, SqlState, SqlType};
 use std::sync::Arc;
+use syntax::ast::sql::ObjectName;
 use syntax::ast::{CreateFunction, FunctionParameter, Statement};
 use syntax::error::unsupported_feature;
 use syntax::name::Name;
@@ -31,37 +32,72 @@ pub(super) fn create(
     scx: &StatementContext<'_>,
     create: &CreateFunction,
 ) -> Result<FunctionPlan, SqlError> {
-    let (session, catalog) = (scx.session, scx.session.catalog);
-    if !catalog.level.has(Feature::SqlFunctions) {
+    let session = scx.session;
+    if !session.catalog.level.has(Feature::SqlFunctions) {
         return Err(SqlError::needs_upgrade("CREATE FUNCTION"));
     }
-    let (name, guard) = (Name::new(&create.name)?, session.guard()?);
+    let named = with_parameters(session, &create.name, &create.parameters)?;
+    let mut function = UserFunction {
+        returns: result_type(session, create, &named.parameters)?,
+        returns_set: create.returns_set,
+        body: create.body.clone(),
+        kind: create.kind.clone(),
+        language: create.language,
+        ..named
+    };
+    check_pseudo_types(&function)?;
+    set_options(session, &mut function, &create.options)?;
+    define(scx, function, create.or_replace, |function| {
+        // Positions would count from the beginning of the body.
+        function.body.sql = checked_body(session, function).map_err(SqlError::without_position)?;
+        Ok(())
+    })
+}
+
+/// A new function that has no body and no result yet.
+pub(super) fn with_parameters(
+    session: &SessionView<'_>,
+    name: &ObjectName,
+    written: &[FunctionParameter],
+) -> Result<UserFunction, SqlError> {
+    let name = Name::new(name)?;
     if session.creates_temporary(&name) {
         return Err(unsupported_feature("a temporary function")
             .with_hint("Create it in another schema, and drop it afterwards."));
     }
     let schema = session.schema_for(&name)?.id;
-    guard.check_creates_in(schema)?;
+    session.guard()?.check_creates_in(schema)?;
     let mut parameters = vec![];
-    for written in &create.parameters {
+    for written in written {
         plan::budget::checkpoint();
         parameters.push(parameter(session, written, &parameters)?);
     }
-    let mut function = UserFunction {
-        id: GlobalId(catalog.next_id),
+    Ok(UserFunction {
+        id: GlobalId(session.catalog.next_id),
         schema,
         name: name.name,
         owner: session.role()?.id,
-        returns: result_type(session, create, &parameters)?,
+        returns: TypeRef::Builtin(SqlType::Void),
         parameters,
-        returns_set: create.returns_set,
-        body: create.body.clone(),
+        returns_set: false,
+        body: Body {
+            form: BodyForm::String,
+            sql: String::new(),
+        },
         options: Options::default(),
-        kind: create.kind.clone(),
-        language: create.language,
-    };
-    check_pseudo_types(&function)?;
-    set_options(session, &mut function, &create.options)?;
+        kind: RoutineKind::Function,
+        language: Language::Sql,
+    })
+}
+
+/// Adds the function, or replaces the one with its signature. `complete` gets it with its final id.
+pub(super) fn define(
+    scx: &StatementContext<'_>,
+    mut function: UserFunction,
+    or_replace: bool,
+    complete: impl FnOnce(&mut UserFunction) -> Result<(), SqlError>,
+) -> Result<FunctionPlan, SqlError> {
+    let (session, catalog, guard) = (scx.session, scx.session.catalog, scx.session.guard()?);
     if function.inputs().count() > INPUTS_MAX {
         let message = format!("functions cannot have more than {INPUTS_MAX} arguments");
         return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, message));
@@ -70,15 +106,19 @@ pub(super) fn create(
     check_not_temporary(session, function.types().filter_map(TypeRef::object))?;
     let old = catalog.functions.with_signature_of(&function);
     if let Some(old) = old {
-        if !create.or_replace {
+        if !or_replace {
             return Err(duplicate(catalog, &function));
         }
         guard.check_owner(Subject::Function(old.id))?;
         replace::check_signature(catalog, old, &function)?;
         (function.id, function.owner) = (old.id, old.owner);
     }
-    // Positions would count from the beginning of the body.
-    function.body.sql = checked_body(session, &function).map_err(SqlError::without_position)?;
+    if !function.input_types().any(TypeRef::is_polymorphic)
+        && function.types().any(TypeRef::is_polymorphic)
+    {
+        return Err(invalid("cannot determine result data type"));
+    }
+    complete(&mut function)?;
     match old {
         Some(old) => replace::replace(scx, old, function),
         None => Ok(FunctionPlan::put(function)),
@@ -232,9 +272,6 @@ fn gives_rows(statement: &Statement) -> bool {
 fn checked_body(session: &SessionView<'_>, function: &UserFunction) -> Result<String, SqlError> {
     let (sql, shared) = (&function.body.sql, Arc::new(function.clone()));
     let is_polymorphic = function.input_types().any(TypeRef::is_polymorphic);
-    if !is_polymorphic && function.types().any(TypeRef::is_polymorphic) {
-        return Err(invalid("cannot determine result data type"));
-    }
     let is_checked = session
         .settings
         .get("check_function_bodies")

@@ -37,8 +37,11 @@ pub(super) fn check_signature(
         (f.returns.clone(), f.returns_set, fields)
     };
     let inputs = || old.inputs().zip(new.inputs());
-    let error = if old.kind != new.kind {
-        let detail = format!("\"{}\" is a {}.", old.name, old.kind.name());
+    let error = if old.kind.name() != new.kind.name() {
+        let detail = match old.as_aggregate() {
+            Some(_) => format!("\"{}\" is an aggregate function.", old.name),
+            None => format!("\"{}\" is a {}.", old.name, old.kind.name()),
+        };
         let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot change routine kind");
         return Err(error.with_detail(detail));
     } else if result(old) != result(new) {
@@ -63,6 +66,7 @@ pub(super) fn check_signature(
 
 pub(super) fn means_the_same(old: &UserFunction, new: &UserFunction) -> bool {
     old.body == new.body
+        && old.kind == new.kind
         && old.parameters == new.parameters
         && old.options.is_strict == new.options.is_strict
         && old.options.search_path == new.options.search_path
@@ -182,7 +186,7 @@ fn with_new_inputs(
     // The owner of a function must not get at rows through the view of somebody else.
     let mentions = view_mentions(after, view)?;
     for input in mentions.inlined_relations() {
-        scx.needs.borrow_mut().read(input);
+        scx.needs.borrow_mut().read(input.id);
     }
     let depends_on = inputs.into_iter().filter(|id| id.is_user()).collect();
     Ok(Item {

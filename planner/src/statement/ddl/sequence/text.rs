@@ -70,6 +70,16 @@ pub fn relations_in(sql: &str) -> impl Iterator<Item = GlobalId> {
     numbers(sql).map(|(_, id)| id)
 }
 
+/// A stored text that refers to other relations by number.
+pub fn renumbered(sql: &str, new: impl Fn(GlobalId) -> GlobalId) -> String {
+    let (mut out, mut done) = (String::new(), 0);
+    for (place, id) in numbers(sql) {
+        out.push_str(&format!("{}'{}'", &sql[done..place.start], new(id).0));
+        done = place.end;
+    }
+    out + &sql[done..]
+}
+
 /// A stored text with names in place of numbers. `is_visible` tells whether a relation is found
 /// without its schema.
 pub fn with_names<'a>(

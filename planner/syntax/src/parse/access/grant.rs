@@ -139,6 +139,7 @@ fn granted_on(parser: &mut StatementParser<'_>) -> Parse<Option<GrantedOn>> {
     } else if parser.accept(&["ALL", "PROCEDURES", "IN", "SCHEMA"]) {
         GrantedOn::AllRoutinesIn(RoutineKeyword::Procedure, role_names(parser)?)
     } else if !is_name_alone(parser)
+        && !parser.peek_words(&["AGGREGATE"])
         && let Some(keyword) = function_keyword(parser)
     {
         GrantedOn::Functions(function_names(parser, keyword)?)

@@ -17,6 +17,7 @@ use crate::parse::connector::ingest::{
 };
 use crate::parse::connector::sink::create_sink;
 use crate::parse::control::set::setting_value;
+use crate::parse::ddl::aggregate::create_aggregate;
 use crate::parse::ddl::constraint_notes::constraint_notes;
 use crate::parse::ddl::create_as::{create_table_as, peek_create_table_as};
 use crate::parse::ddl::function::create_function;
@@ -79,8 +80,8 @@ pub(super) fn create(parser: &mut StatementParser<'_>) -> Parse<Statement> {
             parser.expect("DATABASE")?;
             let if_not_exists = parser.accept(&["IF", "NOT", "EXISTS"]);
             let name = parser.ident()?;
-            let mut owner = None;
-            if let Some(option) = database_options(parser, &mut owner)? {
+            let (mut owner, mut template) = (None, None);
+            if let Some(option) = database_options(parser, &mut owner, &mut template)? {
                 return Ok(parse::unsupported(
                     parser,
                     &format!("a database with this {option} option"),
@@ -89,6 +90,7 @@ pub(super) fn create(parser: &mut StatementParser<'_>) -> Parse<Statement> {
             Ok(Statement::CreateDatabase {
                 name,
                 owner,
+                template,
                 if_not_exists,
             })
         }
@@ -100,11 +102,10 @@ pub(super) fn create(parser: &mut StatementParser<'_>) -> Parse<Statement> {
         "FUNCTION" | "PROCEDURE" => create_function(parser),
         "POLICY" => create_policy(parser),
         "TRIGGER" | "CONSTRAINT" => create_trigger(parser),
-        "AGGREGATE" | "OPERATOR" | "RULE" | "PUBLICATION" | "SUBSCRIPTION" | "STATISTICS"
-        | "COLLATION" | "CAST" | "CONVERSION" | "LANGUAGE" | "TABLESPACE" | "SERVER"
-        | "FOREIGN" | "EVENT" | "TEXT" | "ACCESS" => {
-            Ok(parse::unsupported(parser, &format!("CREATE {kind}")))
-        }
+        "AGGREGATE" => create_aggregate(parser),
+        "OPERATOR" | "RULE" | "PUBLICATION" | "SUBSCRIPTION" | "STATISTICS" | "COLLATION"
+        | "CAST" | "CONVERSION" | "LANGUAGE" | "TABLESPACE" | "SERVER" | "FOREIGN" | "EVENT"
+        | "TEXT" | "ACCESS" => Ok(parse::unsupported(parser, &format!("CREATE {kind}"))),
         _ => {
             parser.expect("CREATE")?;
             Err(parser.unexpected())
@@ -134,6 +135,7 @@ fn create_extension(parser: &mut StatementParser<'_>) -> Parse<Statement> {
 fn database_options(
     parser: &mut StatementParser<'_>,
     owner: &mut Option<Ident>,
+    template: &mut Option<String>,
 ) -> Parse<Option<String>> {
     parser.accept(&["WITH"]);
     while let Some(option) = parser.word(0) {
@@ -146,12 +148,16 @@ fn database_options(
             *owner = Some(parser.ident()?);
             continue;
         }
+        if option == "TEMPLATE" {
+            *template = (!parser.accept(&["DEFAULT"]))
+                .then(|| setting_value(parser))
+                .transpose()?;
+            continue;
+        }
         let value = setting_value(parser)?.to_lowercase();
         let is_so = match option.as_str() {
             "STRATEGY" | "TABLESPACE" => true,
             "CONNECTION" => value == "-1",
-            // Empty databases; others would have to be copied.
-            "TEMPLATE" => matches!(value.as_str(), "template0" | "template1" | "default"),
             "ALLOW_CONNECTIONS" => matches!(value.as_str(), "true" | "on" | "1"),
             "IS_TEMPLATE" => matches!(value.as_str(), "false" | "off" | "0"),
             "LOCALE_PROVIDER" => matches!(value.as_str(), "libc" | "default"),

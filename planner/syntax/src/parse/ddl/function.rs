@@ -6,6 +6,7 @@ use crate::ast::{
 };
 use crate::error::unsupported_feature;
 use crate::parse::control::set::{set_assignment, setting_value, variable_name};
+use crate::parse::ddl::aggregate::accept_star;
 use crate::parse::{self, Parse, StatementParser, is_word, lex, unsupported};
 use catalog::functions::{
     Body, BodyForm, Language, Mode, Parallel, RETURN_PREFIX, RoutineKind, Volatility,
@@ -19,12 +20,13 @@ fn statement(statement: FunctionStatement) -> Statement {
     Statement::Function(Box::new(statement))
 }
 
-/// Consumes FUNCTION, PROCEDURE or ROUTINE, if it comes next.
+/// Consumes FUNCTION, PROCEDURE, ROUTINE or AGGREGATE, if it comes next.
 pub(crate) fn function_keyword(parser: &mut StatementParser<'_>) -> Option<RoutineKeyword> {
     let keywords = [
         ("FUNCTION", RoutineKeyword::Function),
         ("PROCEDURE", RoutineKeyword::Procedure),
         ("ROUTINE", RoutineKeyword::Routine),
+        ("AGGREGATE", RoutineKeyword::Aggregate),
     ];
     let found = keywords
         .into_iter()
@@ -185,7 +187,7 @@ fn text_since(parser: &StatementParser<'_>, start: usize) -> String {
     parser.source.text()[start..parser.consumed_end().max(start)].to_owned()
 }
 
-fn parameter_list(parser: &mut StatementParser<'_>) -> Parse<Vec<FunctionParameter>> {
+pub(super) fn parameter_list(parser: &mut StatementParser<'_>) -> Parse<Vec<FunctionParameter>> {
     parser.expect_token(&Token::LParen)?;
     let mut parameters = vec![];
     while !parser.accept_token(&Token::RParen) {
@@ -360,6 +362,14 @@ pub(crate) fn function_name(
     keyword: RoutineKeyword,
 ) -> Parse<FunctionName> {
     let name = parser.object_name()?;
+    if keyword == RoutineKeyword::Aggregate && accept_star(parser) {
+        let parameters = Some(vec![]);
+        return Ok(FunctionName {
+            keyword,
+            name,
+            parameters,
+        });
+    }
     let parameters = parser
         .peek_is(&Token::LParen)
         .then(|| parameter_list(parser))
