@@ -32,16 +32,18 @@ fn statements_with_a_parser_of_our_own() {
 fn bodies_in_plpgsql() {
     let bodies = [
         "#variable_conflict use_column
-         <<top>> declare a constant int not null := 1; b t.c%type; r t%rowtype; x alias for $1;
-         c scroll cursor (k int) for select k; begin b[1:2] := a; r.f = 2; return top.a; end top",
+         <<top>> declare a constant int not null := 1; b t.c%type; r t%rowtype; x alias for a;
+         c scroll cursor (k int) for select k; begin b[1:2] := a; r.f = top.a; return; end top",
         "begin if a then null; elsif b then perform f(); else assert a, 'm'; end if;
          case a when 1, 2 then return next a; else return query execute 'q' using a; end case; end",
-        "begin <<l>> for i in reverse 9..1 by 2 loop continue l when i > 1; end loop l;
+        "declare a int[]; r record; c cursor (k int) for select k;
+         begin <<l>> for i in reverse 9..1 by 2 loop continue l when i > 1; end loop l;
          foreach a slice 1 in array b loop exit; end loop; while a loop end loop;
          for r in select 1 loop end loop; for r in c(k := 1) loop end loop; end",
-        "begin open c no scroll for execute 'q' using 1; fetch absolute 2 from c into a, b; move last in c; close c;
+        "declare a int; b int; c refcursor; r record;
+         begin open c no scroll for execute 'q' using 1; fetch absolute 2 from c into a, b; move last in c; close c;
          select 1 into strict a; insert into t values (1) returning * into r; call p(a); commit and chain; end",
-        "begin get diagnostics a = row_count; raise warning '% %%', a using errcode = '22012', hint = b;
+        "declare a text; begin get diagnostics a = row_count; raise warning '% %%', a using errcode = '22012', hint = b;
          exception when others or sqlstate '23505' then get stacked diagnostics a := message_text; raise; end",
     ];
     let parse = syntax::parse::plpgsql::parse_body;

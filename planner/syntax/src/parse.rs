@@ -423,7 +423,7 @@ impl<'s> StatementParser<'s> {
         }
     }
 
-    /// Continues with the tokens from `index` on.
+    /// Continues with the tokens from `index` on. Earlier values of `Parser::index` no longer hold.
     fn restart_at(&mut self, index: usize) {
         self.tokens.drain(..index);
         self.sqlparser = new_parser(&self.tokens);

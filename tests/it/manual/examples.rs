@@ -123,7 +123,7 @@ fn examples(block: &CodeBlock) -> Vec<Example> {
         }
         statement.push_str(line);
         statement.push('\n');
-        if line.ends_with(';') {
+        if line.ends_with(';') && statement.matches("$$").count().is_multiple_of(2) {
             examples.push(Example {
                 statement: std::mem::take(&mut statement),
                 comment: Vec::new(),

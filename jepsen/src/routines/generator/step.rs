@@ -90,7 +90,13 @@ impl Generator {
                 ("step: write", self.write_returning(scope, is_single)?)
             }
             19 | 20 => {
+                // In WITH, clusterd checks keys only after the BEFORE triggers of all rows.
                 let write = self.write_returning(scope, false)?;
+                let write = if write.contains("insert into") {
+                    self.write_returning(scope, true)?
+                } else {
+                    write
+                };
                 let text = format!("with c (v) as ({write}) select count(*), sum(v) from c");
                 ("step: write in WITH", text)
             }

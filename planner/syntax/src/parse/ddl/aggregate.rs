@@ -4,9 +4,10 @@ use crate::ast::{CreateAggregate, FunctionParameter, FunctionStatement, Statemen
 use crate::error::unsupported_feature;
 use crate::parse::control::set::setting_value;
 use crate::parse::ddl::function::{function_type, invalid, parameter_list};
-use crate::parse::{Parse, StatementParser, fold};
+use crate::parse::{Parse, StatementParser, fold, is_keyword};
 use catalog::functions::{Mode, Parallel};
 use repr::{SqlError, SqlState};
+use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::Token;
 
 /// Options that only let PostgreSQL compute the same result faster.
@@ -86,18 +87,11 @@ fn parameters(parser: &mut StatementParser<'_>) -> Parse<Vec<FunctionParameter>>
     if parser.sqlparser.peek_nth_token_ref(2).token == Token::Eq {
         return Ok(vec![]);
     }
-    let start = parser.sqlparser.index();
-    let parameters = parameter_list(parser).map_err(|error| {
-        parser.restart_at(start);
-        while !parser.at_end() && !parser.peek_words(&["ORDER", "BY"]) {
-            parser.sqlparser.advance_token();
-        }
-        if parser.at_end() {
-            error
-        } else {
-            ordered_set()
-        }
-    })?;
+    let has_order = |token| is_keyword(token, Keyword::ORDER);
+    if parser.tokens.iter().any(has_order) {
+        return Err(ordered_set());
+    }
+    let parameters = parameter_list(parser)?;
     if parameters
         .iter()
         .any(|of| of.mode.is_output() || of.default.is_some())
