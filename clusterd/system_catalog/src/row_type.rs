@@ -27,12 +27,12 @@ const PSEUDO: [(&str, u32, i16, &str); 7] = [
     ("anyenum", ANY_ENUM, 4, "i"),
 ];
 
-/// The type of the rows of a relation that users have made.
+/// The type of the rows of a relation.
 pub(super) fn of(object: &Object<'_>) -> Option<u32> {
     if let Kind::Composite(ty, _) = object.kind {
         return Some(ty.id.oid());
     }
-    let has_rows = object.is_user() && !matches!(object.relkind(), "i" | "S");
+    let has_rows = !matches!(object.relkind(), "i" | "S");
     (has_rows && object.oid < FIRST).then_some(FIRST + object.oid)
 }
 
@@ -74,7 +74,12 @@ pub(super) fn pg_type(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     }
     let record = planner::builtin::types::storage(&SqlType::Record(vec![]));
     let [input, output, receive, send] = record.io.map(|(_, oid)| Datum::Oid(oid));
-    for (object, _) in ctx.user_relations() {
+    // Composite types are listed with the other types of users.
+    for object in ctx
+        .objects()
+        .into_iter()
+        .filter(|of| !matches!(of.kind, Kind::Composite(..)))
+    {
         let Some(oid) = of(&object) else { continue };
         table.add(&[
             ("oid", Datum::Oid(oid)),

@@ -835,7 +835,11 @@ pg_tablespace_size(oid) int8 pg_tablespace_size_oid
 : The bytes of all relations and indexes in it.
 pg_relation_is_updatable(regclass,bool) int4 pg_relation_is_updatable
 pg_column_is_updatable(regclass,int2,bool) bool pg_column_is_updatable
-: Whether it can be written. For a relation, 28 or 0.
+: Whether it can be written, also through triggers if the last argument says so. For a relation, the sum of 4 for UPDATE, 8 for INSERT and 16 for DELETE.
+oidvectortypes(oidvector) text oidvectortypes
+: The names of the types, such as those of `proargtypes`.
+pg_index_column_has_property(regclass,int4,text) bool pg_index_column_has_property
+: Whether a column of an index has a property such as `asc` or `nulls_first`.
 row_security_active(regclass) bool row_security_active
 : Whether [row-level security](row-security.md) restricts the current user.
 

@@ -142,7 +142,10 @@ const DEFINITIONS: &[Definition] = &[
         name: "pg_relation_is_updatable",
         args: &[("relation", "regclass"), ("include_triggers", "bool")],
         returns: "int4",
-        body: "(select case when c.relkind = 'r' then 28 when v.is_updatable = 'YES' then 28 else 0 end
+        body: "(select case when c.relkind = 'r' then 28 when v.is_updatable = 'YES' then 28
+                when include_triggers and c.relkind = 'v' then (v.is_trigger_updatable = 'YES')::int4 * 4
+                    + (v.is_trigger_insertable_into = 'YES')::int4 * 8 + (v.is_trigger_deletable = 'YES')::int4 * 16
+                else 0 end
             from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
             left join information_schema.views v on v.table_schema = n.nspname and v.table_name = c.relname where c.oid = relation)",
     },
@@ -154,10 +157,34 @@ const DEFINITIONS: &[Definition] = &[
             ("include_triggers", "bool"),
         ],
         returns: "bool",
-        body: "(select c.is_updatable = 'YES' from pg_catalog.pg_attribute a join pg_catalog.pg_class r on r.oid = a.attrelid
+        body: "(select c.is_updatable = 'YES' or include_triggers and exists (select from information_schema.views v
+                where v.table_schema = n.nspname and v.table_name = r.relname
+                and v.is_trigger_updatable = 'YES' and v.is_trigger_deletable = 'YES')
+            from pg_catalog.pg_attribute a join pg_catalog.pg_class r on r.oid = a.attrelid
             join pg_catalog.pg_namespace n on n.oid = r.relnamespace
             join information_schema.columns c on c.table_schema = n.nspname and c.table_name = r.relname and c.column_name = a.attname
             where a.attrelid = relation and a.attnum = attribute)",
+    },
+    Definition {
+        name: "oidvectortypes",
+        args: &[("types", "oidvector")],
+        returns: "text",
+        body: "(select coalesce(string_agg(pg_catalog.format_type(u.ty, null), ', ' order by u.n), '')
+            from pg_catalog.unnest(types) with ordinality u (ty, n) having types is not null)",
+    },
+    // The bits of `indoption`: 1 for DESC, 2 for NULLS FIRST.
+    Definition {
+        name: "pg_index_column_has_property",
+        args: &[("index", "regclass"), ("attribute", "int4"), ("property", "text")],
+        returns: "bool",
+        body: "(select case lower(property)
+                when 'asc' then is_btree and options & 1 = 0 when 'desc' then is_btree and options & 1 = 1
+                when 'nulls_first' then is_btree and options & 2 = 2 when 'nulls_last' then is_btree and options & 2 = 0
+                when 'orderable' then is_btree and is_key when 'distance_orderable' then false when 'returnable' then is_btree
+                when 'search_array' then case when is_key then is_btree end when 'search_nulls' then case when is_key then is_btree end end
+            from (select m.amname = 'btree' as is_btree, attribute <= i.indnkeyatts as is_key, i.indoption[attribute - 1]::int4 as options
+                from pg_catalog.pg_index i join pg_catalog.pg_class c on c.oid = i.indexrelid join pg_catalog.pg_am m on m.oid = c.relam
+                where i.indexrelid = index and attribute between 1 and i.indnatts) described)",
     },
     Definition { name: "row_security_active", args: RELATION, returns: "bool",
         body: "exists (select from pg_catalog.pg_class c, pg_catalog.pg_roles r
@@ -291,9 +318,14 @@ pub(super) fn function_in_sql(
             is_function_result: false,
         });
     }
-    if matches!(name, "row_security_active" | "mz_is_superuser")
-        && !qcx.session.catalog.level.has(Feature::AccessFunctions)
-    {
+    let feature = match name {
+        "row_security_active" | "mz_is_superuser" => Some(Feature::AccessFunctions),
+        "oidvectortypes" | "pg_trigger_depth" | "pg_index_column_has_property" => {
+            Some(Feature::Routines)
+        }
+        _ => None,
+    };
+    if feature.is_some_and(|feature| !qcx.session.catalog.level.has(feature)) {
         return Err(SqlError::needs_upgrade(name));
     }
     let body = syntax::parse::parse_expr(definition.body)?;
