@@ -1,11 +1,12 @@
 //! Roles, their memberships, and the settings of new sessions.
 
+use crate::comments::forget_comments;
 use crate::logins::logins_mut;
 use crate::{AssignedIds, CatalogOpError, check_name_is_free, invalid};
 use catalog::access::{Membership, RoleDetails};
 use catalog::settings::{SettingsOf, Values};
 use catalog::{Catalog, Role};
-use repr::RoleId;
+use repr::{Feature, RoleId};
 use std::sync::Arc;
 
 pub fn create_role(
@@ -54,6 +55,10 @@ pub fn set_membership(
 }
 
 pub fn drop_role(catalog: &mut Catalog, id: RoleId) -> Result<(), CatalogOpError> {
+    // The transaction may have dropped the objects on which the role had privileges. Nodes of lower levels refuse that.
+    if catalog.level.has(Feature::Routines) {
+        forget_comments(catalog);
+    }
     let owns = catalog.items.values().any(|item| item.owner == id)
         || catalog.types.iter().any(|ty| ty.owner == id)
         || catalog.functions.iter().any(|f| f.owner == id)
