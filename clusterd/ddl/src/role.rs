@@ -89,6 +89,10 @@ pub(super) fn role_ops(
                 allowed: *allowed,
             })
         }
+        Some(LoginChange::IsTemplate(database, is_template)) => ops.push(CatalogOp::SetTemplate {
+            database: *database,
+            is_template: *is_template,
+        }),
         // See `create_access_token`.
         Some(LoginChange::NewToken { .. }) | None => {}
     }

@@ -649,6 +649,7 @@ fn log_op(catalog: &Catalog, op: &CatalogOp) {
         | CatalogOp::SetLoginRule { .. }
         | CatalogOp::SetAccessToken { .. }
         | CatalogOp::AllowConnections { .. }
+        | CatalogOp::SetTemplate { .. }
         | CatalogOp::Retain { .. }
         | CatalogOp::SetTimestampInterval { .. }
         | CatalogOp::BeginReplacement { .. }

@@ -486,6 +486,13 @@ impl Names<'_> {
                 let item = self.item(*source);
                 Vec::from_iter(item.and_then(|item| self.of_item("alter", &item, details)))
             }
+            CatalogOp::SetTemplate {
+                database,
+                is_template,
+            } => {
+                let details = format!("is_template {is_template}");
+                vec![self.about("alter", &Subject::Database(*database), details)]
+            }
             CatalogOp::AllowConnections { database, allowed } => {
                 let details = format!("allow_connections {allowed}");
                 vec![self.about("alter", &Subject::Database(*database), details)]

@@ -55,6 +55,10 @@ pub(super) fn pg_database(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             ("encoding", Datum::Int32(UTF8)),
             ("datlocprovider", Datum::String("c")),
             (
+                "datistemplate",
+                Datum::Bool(ctx.catalog.logins.templates.contains(&database.id)),
+            ),
+            (
                 "datallowconn",
                 Datum::Bool(!ctx.catalog.logins.closed.contains(&database.id)),
             ),

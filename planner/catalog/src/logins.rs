@@ -18,6 +18,9 @@ pub struct Logins {
     pub had_password: bool,
     /// The databases that accept no new sessions.
     pub closed: BTreeSet<DatabaseId>,
+    /// The databases that every role with CREATEDB may copy. Snapshots have them in a frame of their own.
+    #[serde(skip)]
+    pub templates: BTreeSet<DatabaseId>,
 }
 
 /// Which clients have to prove what. `None` matches every client.
@@ -124,6 +127,7 @@ impl Logins {
     pub fn forget_database(&mut self, database: DatabaseId) {
         self.rules.retain(|_, rule| rule.database != Some(database));
         self.closed.remove(&database);
+        self.templates.remove(&database);
     }
 }
 

@@ -463,6 +463,20 @@ impl<'a> Authorizer<'a> {
             DdlPlan::CreateSchema { owner, .. } => self.check_member(*owner),
             // The role becomes the owner.
             DdlPlan::CreateDatabase { .. } | DdlPlan::CopyDatabase { .. } => {
+                if let DdlPlan::CopyDatabase { template, .. } = plan {
+                    let is_copied = |schema| {
+                        self.catalog
+                            .schemas
+                            .get(&schema)
+                            .is_some_and(|of| of.database == *template)
+                    };
+                    let items = self
+                        .catalog
+                        .items
+                        .values()
+                        .filter(|item| is_copied(item.schema));
+                    self.check_clusters(items.filter_map(|item| item.cluster()))?;
+                }
                 if self.may(Privileges::CREATE_DATABASE) {
                     Ok(())
                 } else {

@@ -61,6 +61,22 @@ pub fn allow_connections(
     Ok(())
 }
 
+pub fn set_template(
+    catalog: &mut Catalog,
+    database: DatabaseId,
+    is_template: bool,
+) -> Result<(), CatalogOpError> {
+    if !catalog.databases.contains_key(&database) {
+        return Err(CatalogOpError::CatalogMoved);
+    }
+    if is_template {
+        logins_mut(catalog).templates.insert(database)
+    } else {
+        logins_mut(catalog).templates.remove(&database)
+    };
+    Ok(())
+}
+
 pub(crate) fn logins_mut(catalog: &mut Catalog) -> &mut Logins {
     Arc::make_mut(&mut catalog.logins)
 }

@@ -574,6 +574,11 @@ pub enum CatalogOp {
         relation: GlobalId,
         triggers: Vec<Arc<catalog::triggers::Trigger>>,
     },
+    /// Sets IS_TEMPLATE of a database. From feature level 4 on.
+    SetTemplate {
+        database: DatabaseId,
+        is_template: bool,
+    },
 }
 
 impl CatalogOp {

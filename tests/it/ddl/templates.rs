@@ -142,3 +142,39 @@ fn only_the_owner_copies_a_template_and_only_without_connectors() {
         .await;
     });
 }
+
+#[test]
+fn a_marked_template_can_be_copied_by_others_and_cannot_be_dropped() {
+    run(async {
+        let mut node = Node::start();
+        let admin = node.sql_after("create role maker createdb").await;
+        must(&admin, "create database original").await;
+        must(
+            &session(&node, "original").await,
+            "create materialized view one as select 1",
+        )
+        .await;
+        must(&admin, "alter database original with is_template = true").await;
+        node.crash();
+        play(
+            &node.sql().await,
+            "select datname from pg_database where datistemplate -- original
+             drop database original -- 42809
+             revoke create on cluster quickstart from public
+             set role maker
+             alter database original is_template false -- 42501
+             create database copy template original -- 42501
+             reset role
+             grant create on cluster quickstart to maker
+             set role maker
+             create database copy template original
+             reset role
+             alter database original is_template false
+             set role maker
+             create database another template original -- 42501
+             reset role
+             drop database original",
+        )
+        .await;
+    });
+}

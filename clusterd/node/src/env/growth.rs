@@ -72,6 +72,7 @@ fn keeps_size(op: &CatalogOp, catalog: &Catalog) -> bool {
                 | CatalogOp::SetLoginRule { .. }
                 | CatalogOp::SetAccessToken { token: None, .. }
                 | CatalogOp::AllowConnections { .. }
+                | CatalogOp::SetTemplate { .. }
                 | CatalogOp::Retain { for_us: None, .. }
                 | CatalogOp::EndReplacement { .. }
                 | CatalogOp::SetSequence { .. }

@@ -34,6 +34,7 @@ pub enum LoginChange {
     },
     DropToken(TokenHash),
     AllowConnections(DatabaseId, bool),
+    IsTemplate(DatabaseId, bool),
 }
 
 pub(super) fn login_statement(
@@ -91,6 +92,20 @@ pub(super) fn login_statement(
             Ok(changing(
                 "ALTER DATABASE",
                 LoginChange::AllowConnections(id, *allowed),
+            ))
+        }
+        LoginStatement::IsTemplate {
+            database,
+            is_template,
+        } => {
+            if !session.catalog.level.has(repr::Feature::Routines) {
+                return Err(SqlError::needs_upgrade("IS_TEMPLATE"));
+            }
+            let id = database_named(session, database)?;
+            session.guard()?.check_owner(Subject::Database(id))?;
+            Ok(changing(
+                "ALTER DATABASE",
+                LoginChange::IsTemplate(id, *is_template),
             ))
         }
         LoginStatement::DropToken {

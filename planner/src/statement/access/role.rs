@@ -513,6 +513,7 @@ impl RolePlan {
             }),
             LoginChange::Rule(..)
             | LoginChange::DropToken(_)
+            | LoginChange::IsTemplate(..)
             | LoginChange::AllowConnections(..) => None,
         }
     }

@@ -111,11 +111,11 @@ fn template_named(session: &SessionView<'_>, name: &str) -> Result<DatabaseId, S
         let message = format!("template database \"{name}\" does not exist");
         return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
     };
-    if session
+    let is_owner = session
         .guard()?
         .check_owner(Subject::Database(template.id))
-        .is_err()
-    {
+        .is_ok();
+    if !is_owner && !session.catalog.logins.templates.contains(&template.id) {
         let message = format!("permission denied to copy database \"{name}\"");
         return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
     }

@@ -132,6 +132,10 @@ pub(crate) fn plan_drop(session: &SessionView<'_>, drop: &Drop) -> Result<Plan, 
                 let found = session.catalog.database_by_name(&name.name);
                 if let Some(database) = found_or_skipped(found, drop, &name, &mut plan)? {
                     guard.check_owner(Subject::Database(database.id))?;
+                    if session.catalog.logins.templates.contains(&database.id) {
+                        let message = "cannot drop a template database";
+                        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+                    }
                     if name.name == session.database {
                         return Err(SqlError::new(
                             SqlState::OBJECT_IN_USE,

@@ -35,6 +35,11 @@ pub enum LoginStatement {
         database: Ident,
         allowed: bool,
     },
+    /// `ALTER DATABASE name IS_TEMPLATE value`.
+    IsTemplate {
+        database: Ident,
+        is_template: bool,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -178,6 +178,10 @@ impl State {
             CatalogOp::AllowConnections { database, allowed } => {
                 logins::allow_connections(self.catalog_mut(), *database, *allowed)?
             }
+            CatalogOp::SetTemplate {
+                database,
+                is_template,
+            } => logins::set_template(self.catalog_mut(), *database, *is_template)?,
             CatalogOp::SetOwner { on, owner } => {
                 privileges::set_owner(self.catalog_mut(), *on, *owner)?
             }

@@ -203,6 +203,8 @@ enum Frame {
     Locations(Locations),
     /// From [`Feature::ItemProperties`] on, instead of the frames of single properties.
     Properties(GlobalId, ItemProperties),
+    /// [`Logins::templates`], if there are any. Comes after [`Frame::Logins`].
+    Templates(BTreeSet<repr::DatabaseId>),
 }
 
 /// How many events one frame has.
@@ -293,6 +295,9 @@ impl State {
         }
         if !self.catalog.logins.is_empty() {
             frames.put(&Frame::Logins(self.catalog.logins.clone()))?;
+        }
+        if !self.catalog.logins.templates.is_empty() {
+            frames.put(&Frame::Templates(self.catalog.logins.templates.clone()))?;
         }
         if !self.catalog.settings.is_empty() {
             frames.put(&Frame::Settings(self.catalog.settings.clone()))?;

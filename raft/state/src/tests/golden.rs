@@ -1931,6 +1931,27 @@ fn functions_keep_their_bytes() {
 }
 
 #[test]
+fn templates_keep_their_bytes() {
+    let mut state = with_tables();
+    let mut change = txn(token(1, 2, 2));
+    change.catalog_ops = vec![CatalogOp::SetTemplate {
+        database: DEFAULT_DATABASE,
+        is_template: true,
+    }];
+    assert_eq!(
+        repr::codec::encode(1, &change.catalog_ops),
+        b"\x01\x018\x01\x01"
+    );
+    let outcomes = state.apply(3, &batch(3000, vec![change])).outcomes;
+    assert_eq!(outcomes, [Outcome::Committed { ts: 3000 }]);
+    let mut bytes = vec![];
+    state.write_snapshot(&mut bytes).unwrap();
+    let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
+    let templates = &restored.catalog().logins.templates;
+    assert_eq!(Vec::from_iter(templates), [&DEFAULT_DATABASE]);
+}
+
+#[test]
 fn routines_and_triggers_keep_their_bytes() {
     use catalog::functions::{Body, BodyForm, Language, Options, TypeRef, UserFunction};
     use catalog::triggers::{Enabled, Event, Timing, Trigger};

@@ -98,18 +98,29 @@ pub(crate) fn allow_connections(
     parser: &mut StatementParser<'_>,
     database: Ident,
 ) -> Parse<Statement> {
-    parser.accept_token(&Token::Eq);
-    let allowed = match setting_value(parser)?.to_lowercase().as_str() {
-        "true" | "on" | "1" => true,
-        "false" | "off" | "0" => false,
-        _ => {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "allow_connections requires a Boolean value",
-            ));
-        }
-    };
+    let allowed = boolean_option(parser, "allow_connections")?;
     statement(LoginStatement::AllowConnections { database, allowed })
+}
+
+/// Parses the rest of ALTER DATABASE ... IS_TEMPLATE.
+pub(crate) fn is_template(parser: &mut StatementParser<'_>, database: Ident) -> Parse<Statement> {
+    let is_template = boolean_option(parser, "is_template")?;
+    statement(LoginStatement::IsTemplate {
+        database,
+        is_template,
+    })
+}
+
+fn boolean_option(parser: &mut StatementParser<'_>, name: &str) -> Parse<bool> {
+    parser.accept_token(&Token::Eq);
+    match setting_value(parser)?.to_lowercase().as_str() {
+        "true" | "on" | "1" => Ok(true),
+        "false" | "off" | "0" => Ok(false),
+        _ => Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            format!("{name} requires a Boolean value"),
+        )),
+    }
 }
 
 /// A positive integer of four bytes, like a line number in `pg_hba_file_rules`.

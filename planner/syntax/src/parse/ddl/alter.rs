@@ -7,7 +7,7 @@ use crate::ast::{
 };
 use crate::parse;
 use crate::parse::access::grant::default_privileges;
-use crate::parse::access::login::allow_connections;
+use crate::parse::access::login::{allow_connections, is_template};
 use crate::parse::access::policy::{alter_policy, row_security_action};
 use crate::parse::access::role::{alter_role, session_setting};
 use crate::parse::admin::alter_node;
@@ -29,7 +29,7 @@ use sqlparser::ast::Ident;
 use sqlparser::tokenizer::Token;
 
 const CLUSTER_HINT: &str = "ALTER CLUSTER can SET (PROCESSES n, WORKERS n, REPLICATION FACTOR n, MEMORY LIMIT 'size', PLACEMENT (node, ...)), RESET (PROCESSES, MEMORY LIMIT, PLACEMENT), WAIT UNTIL READY, SWAP WITH and RENAME TO.";
-const DATABASE_HINT: &str = "ALTER DATABASE can RENAME TO, OWNER TO, SET, RESET and ALLOW_CONNECTIONS. REVOKE CONNECT keeps roles out, and DROP DATABASE ... WITH (FORCE) ends their sessions.";
+const DATABASE_HINT: &str = "ALTER DATABASE can RENAME TO, OWNER TO, SET, RESET, ALLOW_CONNECTIONS and IS_TEMPLATE. REVOKE CONNECT keeps roles out, and DROP DATABASE ... WITH (FORCE) ends their sessions.";
 const SOURCE_HINT: &str = "ALTER SOURCE can REFRESH, SET (TTL ...), RENAME TO, SET SCHEMA and OWNER TO. CREATE TABLE ... FROM SOURCE adds a table, DROP TABLE removes one.";
 const SINK_HINT: &str = "ALTER SINK can SET FROM, SET (...), RESET (...), PAUSE, RESUME, SKIP CHANGE, RENAME TO, SET SCHEMA and OWNER TO.";
 const HINT: &str = "It can be renamed, moved to another schema and given to another owner; materialized views and indexes can REPLAN.";
@@ -112,6 +112,12 @@ pub(crate) fn alter(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     {
         let database = parser.single(name)?;
         return allow_connections(parser, database);
+    }
+    if kind == ObjectKind::Database
+        && (parser.accept(&["IS_TEMPLATE"]) || parser.accept(&["WITH", "IS_TEMPLATE"]))
+    {
+        let database = parser.single(name)?;
+        return is_template(parser, database);
     }
     if kind == ObjectKind::Cluster
         && let Some(change) = cluster_change(parser)?

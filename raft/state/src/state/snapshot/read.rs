@@ -125,6 +125,7 @@ impl State {
                 Frame::External(secret) => Arc::make_mut(&mut loader.catalog.externals).put(secret),
                 Frame::Function(function) => loader.catalog.functions.put(function),
                 Frame::Logins(logins) => loader.catalog.logins = logins,
+                Frame::Templates(ids) => Arc::make_mut(&mut loader.catalog.logins).templates = ids,
                 Frame::Grants(grants) => loader.catalog.grants = grants,
                 Frame::Audit(events) => loader.audit.restore(events),
                 Frame::Layouts(layouts) => loader.layouts = layouts,
