@@ -15,6 +15,9 @@ use std::sync::Arc;
 /// A name of this length may be the truncated form of a longer word.
 const TRUNCATED_BYTES_MIN: usize = 60;
 
+/// For up to so many names, a search for each is faster than splitting a text into words.
+const SEARCHED_NAMES_MAX: usize = 32;
+
 /// A superset of the objects whose texts may mean something else after a change.
 #[derive(Default)]
 pub struct Affected {
@@ -88,8 +91,10 @@ impl Affected {
         };
         let is_named = |names: &BTreeSet<String>| {
             let sql = sql.to_lowercase();
+            let may_occur =
+                names.len() > SEARCHED_NAMES_MAX || names.iter().any(|name| sql.contains(name));
             // A Unicode escape can spell any name.
-            sql.contains("u&") || words(&sql).any(|word| names.contains(word))
+            sql.contains("u&") || may_occur && words(&sql).any(|word| names.contains(word))
         };
         self.objects.contains(&object)
             || self.whole_databases.contains(&database)

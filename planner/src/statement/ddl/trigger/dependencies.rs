@@ -35,9 +35,18 @@ pub(crate) fn using_objects(
     if dropped.iter().all(|id| catalog.item(*id).is_some()) {
         return vec![];
     }
+    let affected = Affected::by(catalog, dropped.iter().copied());
+    let may_use = |relation: GlobalId, trigger: &Trigger| {
+        let mut condition = catalog
+            .item(relation)
+            .zip(trigger.condition.as_ref())
+            .into_iter();
+        dropped.contains(&trigger.function)
+            || condition.any(|(item, sql)| affected.has_text(catalog, relation, item.schema, sql))
+    };
     let remaining = catalog
         .triggers()
-        .filter(|(relation, _)| !dropped.contains(relation));
+        .filter(|(relation, trigger)| !dropped.contains(relation) && may_use(*relation, trigger));
     let using = remaining.filter_map(|(relation, trigger)| {
         Some((
             trigger.id,

@@ -109,7 +109,7 @@ pub(super) fn users(catalog: &Catalog, ty: &UserType) -> Vec<(GlobalId, String)>
             found.push((item.id, what));
         }
     }
-    let callers = callers(catalog, &Affected::everything(catalog))
+    let callers = callers(catalog, &Affected::by(catalog, [ty.id]))
         .into_iter()
         .filter(|(_, of)| of.objects.contains(&ty.id));
     found.extend(callers.map(|(caller, _)| (caller.object(), caller.name(catalog))));
