@@ -199,7 +199,7 @@ pub enum Hir {
         order_key: Vec<ColumnOrder>,
         functions: Vec<WindowExpr>,
     },
-    /// See [`plan::Mir::Barrier`]. The input reads no enclosing row.
+    /// See [`plan::Mir::Barrier`].
     Barrier {
         input: Box<Hir>,
     },

@@ -320,6 +320,13 @@ impl Lower {
                     types: input.types,
                 })
             }
+            Hir::Barrier { input } if !input.outer_columns().is_empty() => {
+                let Lowered { mir, types } = self.relation(*input, outer)?;
+                let mir = Mir::Barrier {
+                    input: Box::new(mir),
+                };
+                Ok(Lowered { mir, types })
+            }
             // The outer keys stay outside, because computing them may fail.
             Hir::Barrier { input } => {
                 let Lowered { mir, types } = self.relation(*input, &Outer::unit())?;

@@ -43,6 +43,8 @@ pub struct Routine {
     conflict: VariableConflict,
     /// Whether the caller knows no type for its records, and gets their text.
     returns_any_record: bool,
+    /// See [`RoutineScope::bound`].
+    bound: Vec<GlobalId>,
 }
 
 #[derive(Debug)]
@@ -214,6 +216,8 @@ pub struct RoutineScope {
     pub(crate) access: VariableAccess,
     pub(crate) conflict: VariableConflict,
     pub(crate) tables: Arc<[TransitionTable]>,
+    /// The support functions of an aggregate. Their names mean these functions, whatever overloads exist.
+    pub(crate) bound: Vec<GlobalId>,
 }
 
 /// How a plan gets the values of variables.
@@ -258,6 +262,7 @@ impl Routine {
             variables: Some(bindings.iter().map(typed).collect()),
             access: VariableAccess::Parameters,
             conflict: self.conflict,
+            bound: self.bound.clone(),
             tables: Arc::clone(tables),
         }
     }

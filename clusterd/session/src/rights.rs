@@ -7,6 +7,7 @@ use crate::adapter::read_point::{ReadPoint, latest_state};
 use crate::context::Context;
 use crate::statement::prepared::Prepared;
 use crate::transaction::Transaction;
+use catalog::functions::UserFunction;
 use catalog::grants::Privileges;
 use catalog::{Catalog, DEFAULT_ROLE, Subject};
 use fault_injection::Bug;
@@ -16,6 +17,7 @@ use repr::error::Result;
 use repr::{Feature, GlobalId, SqlError, SqlState};
 use state::command::{CatalogOp, Check};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The privileges that a cursor or a subscription needs, and for which role.
@@ -25,6 +27,8 @@ pub struct Admission {
     reads: BTreeSet<GlobalId>,
     needs: Needs,
     policies: AppliedPolicies,
+    /// The functions in its plan, if they decide which rows of a definer it shows.
+    functions: Vec<Arc<UserFunction>>,
     /// The statement's transaction has changed the catalog.
     has_own_catalog: bool,
     /// The version of the rights that it was checked against.
@@ -34,12 +38,13 @@ pub struct Admission {
 impl Admission {
     /// # Errors
     /// 42501 if the role may no longer read one of the relations, and 0A000 if other policies
-    /// apply.
+    /// apply, or if the call of a SECURITY DEFINER function means something else.
     pub fn check(&mut self, catalog: &Catalog) -> Result<()> {
         let rights = rights_version(catalog, self.has_own_catalog);
         if rights != self.rights {
             Authorizer::of(catalog, &self.user)?.check_needs(&self.needs)?;
             self.check_policies(catalog)?;
+            self.check_functions(catalog)?;
             self.rights = rights;
         }
         Ok(())
@@ -53,8 +58,22 @@ impl Admission {
     }
 
     fn needs_in(&self, catalog: &Catalog) -> Result<Needs> {
-        let all = Needs::of_reading(self.reads.iter().copied(), catalog)?;
-        Ok(all.with_columns_of(&self.needs))
+        Needs::of_lasting_read(&self.reads, &self.needs, catalog)
+    }
+
+    fn check_functions(&self, catalog: &Catalog) -> Result<()> {
+        let has_changed = |old: &&Arc<UserFunction>| match catalog.functions.get(old.id) {
+            Some(new) => new.owner != old.owner || !new.means_the_same(old),
+            None => !self.has_own_catalog,
+        };
+        self.functions
+            .iter()
+            .find(has_changed)
+            .map_or(Ok(()), |function| {
+                let message = format!("function \"{}\" has changed", function.name);
+                Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                    .with_hint("Start the subscription or the cursor again."))
+            })
     }
 
     /// Whether row-level security applies to one of the relations.
@@ -160,8 +179,12 @@ pub fn admission(
     // Only a policy can have named a relation in a schema that the role may not use. The privileges
     // on it are checked with the policy.
     reads.retain(|id| guard.check_schema_of(*id).is_ok());
-    let needs = Needs::of_reading(reads.iter().copied(), catalog)?.with_columns_of(statement);
+    let needs = Needs::of_lasting_read(&reads, statement, catalog)?;
+    let functions = needs
+        .calls_with_definer()
+        .filter_map(|id| catalog.functions.get(id));
     Ok(Admission {
+        functions: functions.cloned().collect(),
         user: context.role().to_owned(),
         policies: guard.policies(&needs)?,
         needs,

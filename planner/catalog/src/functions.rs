@@ -34,7 +34,7 @@ pub enum RoutineKind {
     #[default]
     Function,
     Procedure,
-    /// Its body is empty.
+    /// An aggregate has no body.
     Aggregate(Box<Aggregate>),
 }
 
@@ -201,6 +201,20 @@ impl Language {
 }
 
 impl UserFunction {
+    /// Whether a plan that has the body of one is right for the other.
+    pub fn means_the_same(&self, other: &UserFunction) -> bool {
+        self.body == other.body
+            && self.kind == other.kind
+            && self.parameters == other.parameters
+            && self.options.is_strict == other.options.is_strict
+            && self.options.search_path == other.options.search_path
+            && self.language == other.language
+            && self.options.is_definer == other.options.is_definer
+            && self.options.settings == other.options.settings
+            && (self.options.volatility == other.options.volatility
+                || self.language == Language::Sql)
+    }
+
     pub fn is_procedure(&self) -> bool {
         self.kind == RoutineKind::Procedure
     }

@@ -100,7 +100,7 @@ pub(super) fn is_quantified(cond: &HirScalar, then: &HirScalar, els: &HirScalar)
 /// reads are computed separately, and do not count.
 pub(super) fn can_fail(relation: &Hir) -> bool {
     let by_itself = match relation {
-        Hir::Barrier { .. } => return false,
+        Hir::Barrier { input } => return !input.outer_columns().is_empty() && can_fail(input),
         Hir::FlatMap { .. } | Hir::Recursive { .. } | Hir::Working { .. } | Hir::Window { .. } => {
             true
         }

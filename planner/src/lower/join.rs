@@ -276,8 +276,11 @@ impl Lower {
         outer: &Outer,
     ) -> Result<Lowered, SqlError> {
         let reads_left = right.outer_columns().iter().any(|c| c.level == 1);
+        // A condition without a relation stands for a branch of a routine.
+        let is_guarded = matches!(&left, Hir::Filter { input, .. } if input.is_unit())
+            && super::guard::can_fail(&right);
         let mut left = self.relation(left, outer)?;
-        if !reads_left {
+        if !reads_left && !is_guarded {
             let mut right = right;
             right.map_outer_columns(&mut |c| ColumnRef {
                 level: c.level - 1,
@@ -335,16 +338,18 @@ impl Lower {
             (right, on)
         };
         let is_single = right.at_most_one_row();
-        let correlation = self.correlate(&right, &mut left, outer, None);
+        let guard = is_guarded.then(|| ScalarExpr::bool(true));
+        let correlation = self.correlate(&right, &mut left, outer, guard);
         let mut right = self.relation(right, &correlation.outer)?;
         if keeps_left {
             right = self.with_missing_keys(right, &correlation.outer, is_single);
         }
-        let n = correlation.columns.len();
-        let equivalences = correlation.equivalences(arity);
-        let outputs = (0..arity).chain(arity + n..arity + right.types.len());
+        let (n, width) = (correlation.columns.len(), left.types.len());
+        let equivalences = correlation.equivalences(width);
+        let outputs = (0..arity).chain(width + n..width + right.types.len());
         let pairs = dependent_join(left.mir, right.mir, equivalences, keeps_left && is_single);
         let mut types = left.types;
+        types.truncate(arity);
         types.extend(right.types[n..].iter().cloned());
         let mir = project(pairs, outputs.collect());
         let Lowered { mir, types } = self.filter(Lowered { mir, types }, on, outer)?;

@@ -68,6 +68,10 @@ impl Inlining {
     pub(super) fn is_in_body(&self) -> bool {
         !self.stack.is_empty()
     }
+
+    pub fn is_in_body_of(&self, function: &UserFunction) -> bool {
+        self.stack.contains(&function.id)
+    }
 }
 
 /// The purpose for which a text is planned.

@@ -37,15 +37,14 @@ pub(super) fn as_function(
 /// A strict transition function skips the rows that have a NULL. Without an initial state, it takes the first
 /// value for that.
 fn body(catalog: &Catalog, aggregate: &Aggregate, arity: usize) -> String {
-    let fields =
-        |row: &str| Vec::from_iter((1..=arity).map(|number| format!("{row}.f{number}"))).join(", ");
-    let (values, (transition, is_strict)) =
-        (fields("input"), resolve(catalog, &aggregate.transition));
+    let fields = |row: &str| Vec::from_iter((1..=arity).map(|number| format!("{row}.f{number}")));
+    let values = fields("input").join(", ");
+    let (transition, is_strict) = call(catalog, &aggregate.transition, fields("input"));
     let initial = aggregate
         .initial
         .as_deref()
         .map_or("NULL".to_owned(), quote_literal);
-    let mut step = format!("state := {transition}(state, {values});");
+    let mut step = format!("state := {transition};");
     if is_strict && aggregate.initial.is_none() {
         step =
             format!("IF is_first THEN state := input.f1; is_first := false; ELSE {step} END IF;");
@@ -53,17 +52,15 @@ fn body(catalog: &Catalog, aggregate: &Aggregate, arity: usize) -> String {
     if is_strict {
         step = format!("IF pg_catalog.num_nulls({values}) = 0 THEN {step} END IF;");
     }
-    let result = match aggregate
+    let extra = if aggregate.passes_extra {
+        fields("(inputs[0])")
+    } else {
+        vec![]
+    };
+    let result = aggregate
         .finish
         .as_ref()
-        .map(|finish| resolve(catalog, finish).0)
-    {
-        Some(finish) if aggregate.passes_extra => {
-            format!("{finish}(state, {})", fields("(inputs[0])"))
-        }
-        Some(finish) => format!("{finish}(state)"),
-        None => "state".to_owned(),
-    };
+        .map_or("state".to_owned(), |finish| call(catalog, finish, extra).0);
     format!(
         "DECLARE input record; is_first boolean := true; BEGIN state := {initial}; \
          IF inputs IS NOT NULL THEN FOREACH input IN ARRAY inputs LOOP {step} END LOOP; END IF; \
@@ -71,17 +68,27 @@ fn body(catalog: &Catalog, aggregate: &Aggregate, arity: usize) -> String {
     )
 }
 
-/// The function's name, and whether it is strict.
-fn resolve(catalog: &Catalog, function: &SupportFunction) -> (String, bool) {
-    match function {
+/// The call of a support function with the state and further arguments, and whether the function is strict.
+fn call(catalog: &Catalog, function: &SupportFunction, mut args: Vec<String>) -> (String, bool) {
+    args.insert(0, "state".to_owned());
+    let (name, is_strict) = match function {
         SupportFunction::Builtin { name, is_strict } => {
             (format!("pg_catalog.{}", quote(name)), *is_strict)
         }
         SupportFunction::User(id) => {
-            let function = catalog.functions.get(*id);
-            function.map_or_else(Default::default, |of| {
-                (full_name(catalog, of), of.options.is_strict)
-            })
+            catalog
+                .functions
+                .get(*id)
+                .map_or_else(Default::default, |of| {
+                    let parameters = args.iter_mut().zip(of.inputs());
+                    for (arg, _) in
+                        parameters.filter(|(_, parameter)| parameter.mode == Mode::Variadic)
+                    {
+                        arg.insert_str(0, "VARIADIC ");
+                    }
+                    (full_name(catalog, of), of.options.is_strict)
+                })
         }
-    }
+    };
+    (format!("{name}({})", args.join(", ")), is_strict)
 }

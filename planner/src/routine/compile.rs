@@ -76,6 +76,7 @@ pub fn compile(catalog: &Catalog, function: &UserFunction, of: &Signature) -> Re
             &aggregate::as_function(catalog, function, aggregate),
             of,
         )?;
+        routine.bound = function.support_functions().collect();
         let program = Arc::make_mut(&mut routine.program);
         program.name = format!("aggregate {}", described(catalog, function));
         program
@@ -139,6 +140,7 @@ impl Compiler {
         let is_text = self.variables[RESULT as usize].initial.ty == SqlType::Text;
         Routine {
             returns_any_record: self.returns.is_record() && is_text,
+            bound: vec![],
             program: Arc::new(self.program),
             expressions: self.expressions,
             operations: self.operations,

@@ -60,3 +60,9 @@ pub fn raises_notices(function: &UserFunction) -> bool {
     let names = names_in(&function.body.sql).unwrap_or_default();
     names.contains("raise") && NOTICES.iter().any(|level| names.contains(*level))
 }
+
+/// Whether the body, or a function that it may call, may send notices.
+pub fn may_send_notices(catalog: &Catalog, function: &UserFunction) -> bool {
+    let mut called = with_callees(catalog, [function.id], |_| true).into_iter();
+    called.any(|of| raises_notices(of))
+}

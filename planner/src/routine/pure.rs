@@ -15,7 +15,7 @@ use crate::hir::HirScalar;
 use crate::query::QueryContext;
 use crate::query::expr::record;
 use crate::query::inline::InlineMode;
-use crate::query::inline::body::{Text, inside};
+use crate::query::inline::body::{DefinitionPart, inside};
 use catalog::functions::{UserFunction, Volatility};
 use plan::routine::{
     Address, Diagnostic, InlineRoutine, Instruction, Place, Program, QUERIED, RECURSION, Severity,
@@ -126,7 +126,10 @@ pub(crate) fn plan_compiled(
     if !function.options.settings.is_empty() {
         return Err(in_routine(refusal("has a SET clause")));
     }
-    let mut pure = inside(qcx, function, Text::Body, |inner| {
+    if qcx.inlining.is_in_body_of(function) {
+        return Err(in_routine(refusal("calls itself through another function")));
+    }
+    let mut pure = inside(qcx, function, DefinitionPart::Body, |inner| {
         if inner
             .inlining
             .routines

@@ -22,7 +22,9 @@
 //! that a change of one row costs no more than that row.
 
 use super::pure::{self, BodyPlanner, PureRoutine, SetForm, needs_statement, refusal};
-use super::{Purpose, Query, ResultUse, ValueType, VariableAccess, WantedRows};
+use super::{
+    Operation, Purpose, Query, ResultUse, StatementSource, ValueType, VariableAccess, WantedRows,
+};
 use crate::hir::{ColumnRef, Hir, HirAggregate, HirScalar, JoinKind};
 use crate::query::expr::subquery::array_of_rows;
 use crate::query::expr::variable::read_variable;
@@ -183,12 +185,28 @@ impl BodyPlanner<'_> {
 
     /// Whether the current instruction begins RETURN QUERY, and no later one asks how many rows that had.
     fn returns_rows_unobserved(&self) -> bool {
-        let later = self.routine.program.instructions[self.at..].iter();
-        let mut expressions = later.filter_map(|(instruction, _)| match instruction {
-            Instruction::Assign { expression, .. } | Instruction::JumpUnless { expression, .. } => {
-                Some(&self.routine.expressions[*expression as usize])
+        let later = &self.routine.program.instructions[self.at..];
+        let mut expressions = later
+            .iter()
+            .filter_map(|(instruction, _)| match instruction {
+                Instruction::Assign { expression, .. }
+                | Instruction::JumpUnless { expression, .. } => {
+                    Some(&self.routine.expressions[*expression as usize])
+                }
+                _ => None,
+            });
+        let is_count = |variable: &Variable| [FOUND, ROW_COUNT].contains(variable);
+        let is_in_query = later[1..].iter().any(|(instruction, _)| {
+            let Instruction::Operate(operation) = instruction else {
+                return false;
+            };
+            match &self.routine.operations[*operation as usize] {
+                Operation::Run {
+                    source: StatementSource::Written(query),
+                    ..
+                } => query.bindings.iter().any(|of| is_count(&of.variable)),
+                _ => false,
             }
-            _ => None,
         });
         let begins_loop = matches!(
             self.routine.program.instructions.get(self.at + 1),
@@ -198,7 +216,8 @@ impl BodyPlanner<'_> {
             && expressions
                 .next()
                 .is_some_and(|first| matches!(first.purpose, Purpose::ReturnedRow))
-            && expressions.all(|of| !of.inputs.contains(&FOUND) && !of.inputs.contains(&ROW_COUNT))
+            && expressions.all(|of| !of.inputs.iter().any(is_count))
+            && !is_in_query
     }
 
     /// The rows of a query as records. The variables in its scope are the columns of the enclosing row.
@@ -335,7 +354,10 @@ impl PureRoutine {
             };
             inputs.push(lateral(reached, rows.shifted(1)));
         }
-        Ok(lateral(row, Hir::Union { inputs }).project(vec![width]))
+        let has_relations = inputs.len() > 1;
+        let rows = lateral(row, Hir::Union { inputs }).project(vec![width]);
+        // The caller's conditions must not see rows that the routine does not return.
+        Ok(if has_relations { rows.barrier() } else { rows })
     }
 
     fn argument_columns(&self) -> Vec<HirScalar> {

@@ -204,9 +204,10 @@ impl<'a> Authorizer<'a> {
     fn check_need(&self, need: &Need, columns: &Columns) -> Result<(), SqlError> {
         let catalog = self.catalog;
         let check = |rights| check_held(catalog, rights, need.relation, need.enough, columns);
-        if let Holder::Definer { maintained, .. } = need.by
-            && !(maintained.is_some() && self.rights.is_superuser)
-        {
+        let is_maintained = need.by.maintained().is_some();
+        let is_of_owner = matches!(need.by, Holder::Definer { .. })
+            || is_maintained && need.enough == Privileges::EXECUTE;
+        if is_of_owner && !(is_maintained && self.rights.is_superuser) {
             let owner = catalog.role(need.by.role(catalog, self.role.id));
             let owner = owner.ok_or_else(|| SqlError::internal("a function has no owner"))?;
             return Authorizer::new(catalog, owner).check_need(&need.of_session(), columns);

@@ -78,6 +78,7 @@ fn a_subscription_follows_a_policy_that_calls_a_definer() {
                 .to_owned()
         };
         assert_eq!(next().await, "1|1|10");
+        must(&admin, "create table unrelated (a int)").await;
         must(&admin, "insert into members values (1, 20)").await;
         assert_eq!(next().await, "1|2|20");
         must(
@@ -86,6 +87,56 @@ fn a_subscription_follows_a_policy_that_calls_a_definer() {
         )
         .await;
         assert!(["0A000", "42501"].contains(&app.state("fetch 1 c").await.as_str()));
+    });
+}
+
+#[test]
+fn a_subscription_loses_the_rows_of_a_definer_with_the_right_to_call_it() {
+    run(async {
+        let node = Node::start();
+        let admin = admin(&node).await;
+        // The role may read the table, but sees none of its rows.
+        must(
+            &admin,
+            "grant select on members to app; alter table members enable row level security",
+        )
+        .await;
+        for (change, state) in [
+            ("revoke execute on function counted from public", "42501"),
+            ("alter function counted security invoker", "0A000"),
+            ("alter function counted owner to app", "0A000"),
+            ("drop function counted", "0A000"),
+        ] {
+            let create = "drop function if exists counted;
+                create function counted(int) returns bigint security definer language sql stable
+                as 'select count(*) from members where team = $1'";
+            must(&admin, create).await;
+            let app = node.sql_after("set role app").await;
+            must(&app, "begin; declare c cursor for subscribe (select counted(team) from cards where id = 1); fetch 1 c").await;
+            must(&admin, change).await;
+            must(&admin, "insert into members values (3, 10)").await;
+            assert_eq!(app.state("fetch 1 c").await, state, "{change}");
+        }
+    });
+}
+
+#[test]
+fn a_materialized_view_shows_the_rows_of_a_definer_only_as_a_call_would() {
+    run(async {
+        let node = Node::start();
+        play(
+            &admin(&node).await,
+            "create function users(wanted int) returns setof int security definer language plpgsql stable as $$ begin return query select usr from members m where exists (select from cards where team = m.team and id = wanted); end $$
+             set role app
+             create materialized view probe as select * from users(1) u where 1 / (u - 2) < 0
+             table probe -- 1
+             reset role
+             revoke execute on function users from public
+             table probe -- 1
+             set role app
+             table probe -- 42501",
+        )
+        .await;
     });
 }
 

@@ -80,7 +80,7 @@ pub(super) fn plan(
             value: Typed { expr, ..value },
         });
     }
-    inside(qcx, function, Text::Body, |inner| {
+    inside(qcx, function, DefinitionPart::Body, |inner| {
         rows(inner, call, in_order)
     })
     .map_err(|e| e.at(call.at))
@@ -92,7 +92,7 @@ pub(super) fn default(
     sql: &str,
     to: &DeclaredType,
 ) -> Result<Typed, SqlError> {
-    inside(qcx, function, Text::Default, |inner| {
+    inside(qcx, function, DefinitionPart::Default, |inner| {
         plan_default(inner, sql, to)
     })
 }
@@ -109,7 +109,7 @@ pub(crate) fn plan_default(
 
 /// A part of a function's definition.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Text {
+pub(crate) enum DefinitionPart {
     Body,
     /// The default of a parameter, which the caller evaluates.
     Default,
@@ -119,11 +119,11 @@ pub(crate) enum Text {
 pub(crate) fn inside<T>(
     qcx: &QueryContext<'_>,
     function: &UserFunction,
-    text: Text,
+    part: DefinitionPart,
     f: impl FnOnce(&mut QueryContext<'_>) -> Result<T, SqlError>,
 ) -> Result<T, SqlError> {
     let Inlining { mode, stack, .. } = &qcx.inlining;
-    let is_canonical = text == Text::Default || function.body.form != BodyForm::String;
+    let is_canonical = part == DefinitionPart::Default || function.body.form != BodyForm::String;
     if stack.contains(&function.id) {
         return Err(SqlError::new(
             SqlState::STATEMENT_TOO_COMPLEX,
@@ -150,7 +150,7 @@ pub(crate) fn inside<T>(
         session.search_path = path;
     }
     let owner = session.catalog.role(function.owner);
-    let definer = owner.filter(|_| function.options.is_definer && text == Text::Body);
+    let definer = owner.filter(|_| function.options.is_definer && part == DefinitionPart::Body);
     if let Some(owner) = definer.filter(|_| !is_definition) {
         session.current_user = &owner.name;
     }

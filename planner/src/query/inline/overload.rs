@@ -73,7 +73,17 @@ pub(super) fn candidates<'a>(
         return Ok(None);
     }
     let name = Name::new(name)?;
-    let found = needs::names(qcx).functions_named(&name)?;
+    let params = qcx.params.borrow();
+    let bound = params.scope.iter().flat_map(|scope| &scope.bound);
+    let mut found = Vec::from_iter(bound.filter_map(|id| qcx.session.catalog.functions.get(*id)));
+    if found.is_empty() {
+        found = needs::names(qcx).functions_named(&name)?;
+    } else {
+        let schema =
+            |of: &UserFunction| Some(qcx.session.catalog.schemas.get(&of.schema)?.name.as_str());
+        found.retain(|of| of.name == name.name && schema(of) == name.schema.as_deref());
+        found.dedup_by_key(|of| of.id);
+    }
     Ok((!found.is_empty()).then_some((name, found)))
 }
 

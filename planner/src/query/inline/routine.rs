@@ -15,7 +15,7 @@ use super::{BodyPlan, InlineMode};
 use crate::hir::{Hir, HirScalar};
 use crate::query::function::sequence_fn::count_routine_call;
 use crate::query::{Ctx, Env, QueryContext};
-use crate::routine::effects::{has_effects, raises_notices};
+use crate::routine::effects::{has_effects, may_send_notices, raises_notices};
 use crate::routine::pure::{self, SetForm};
 use crate::routine::{Signature, ValueType};
 use crate::scope::Scope;
@@ -67,7 +67,7 @@ pub(super) fn unless_inlined<T>(
     }
     let (before, effects) = (qcx.sequence_use.get(), qcx.effects.borrow().len());
     let mut refusal = None;
-    let is_recursive = qcx.inlining.stack.contains(&call.function.id);
+    let is_recursive = qcx.inlining.is_in_body_of(&call.function);
     if is_recursive
         && qcx.inlining.pure_routine.is_none()
         && qcx.inlining.mode != InlineMode::Validation
@@ -158,6 +158,9 @@ pub(super) fn value_of(
     }
     let func = if qcx.inlining.mode == InlineMode::Validation {
         "read_routine"
+    } else if ctx.clause.starts_with("DEFAULT") && may_send_notices(qcx.session.catalog, function) {
+        // The plan of a default is stored, and the routines in stored plans send no notices.
+        session_function(qcx, ctx, function)?
     } else {
         match pure::plan(qcx, function, signature, SetForm::Array) {
             Ok(pure) => return Ok(result.value(pure.call(args, result.ty.clone()))),
@@ -178,7 +181,7 @@ pub(super) fn maintained_rows(
     let function = &*call.function;
     if !qcx.inlining.is_maintained.get()
         || function.is_of_level_2()
-        || qcx.inlining.stack.contains(&function.id)
+        || qcx.inlining.is_in_body_of(function)
     {
         return Ok(None);
     }

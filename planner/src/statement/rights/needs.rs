@@ -203,6 +203,46 @@ impl Needs {
         Ok(needs)
     }
 
+    /// The privileges for a read of these relations that goes on after its statement. The needs of that
+    /// tell which functions it calls, and which columns it reads as which role.
+    ///
+    /// # Errors
+    /// If the definition of a view cannot be planned.
+    pub fn of_lasting_read(
+        relations: &BTreeSet<GlobalId>,
+        statement: &Needs,
+        catalog: &Catalog,
+    ) -> Result<Needs, SqlError> {
+        let mut needs = Needs::default();
+        let own = statement
+            .0
+            .iter()
+            .filter(|(need, _)| need.by.maintained().is_none());
+        for (need, columns) in own {
+            if matches!(need.by, Holder::Definer { .. }) || need.enough == Privileges::EXECUTE {
+                needs.add(*need, columns);
+            }
+        }
+        let of_definers = BTreeSet::from_iter(needs.relations());
+        for &id in relations {
+            let is_read = |by| statement.0.contains_key(&Need::read(by, id));
+            if !of_definers.contains(&id) || is_read(Holder::Session) || is_read(Holder::Invoker) {
+                needs.read(id);
+            }
+        }
+        needs.add_inputs(catalog)?;
+        Ok(needs.with_columns_of(statement))
+    }
+
+    /// The functions that are called, if a SECURITY DEFINER function among them reads relations.
+    pub fn calls_with_definer(&self) -> impl Iterator<Item = GlobalId> {
+        let own = || self.iter().filter(|need| need.by.maintained().is_none());
+        let has_definer = own().any(|need| matches!(need.by, Holder::Definer { .. }));
+        own()
+            .filter(move |need| has_definer && need.enough == Privileges::EXECUTE)
+            .map(|need| need.relation)
+    }
+
     /// SELECT on these relations, without the needs of the views among them.
     pub(crate) fn of_inputs(relations: &BTreeSet<GlobalId>) -> Needs {
         let mut needs = Needs::default();
@@ -289,7 +329,7 @@ impl Needs {
 
     /// Asks only for the columns that `statement` asks for, where that has the same need.
     #[must_use]
-    pub fn with_columns_of(mut self, statement: &Needs) -> Needs {
+    pub(crate) fn with_columns_of(mut self, statement: &Needs) -> Needs {
         for (need, columns) in &mut self.0 {
             let by_invoker = Need {
                 by: Holder::Invoker,
@@ -604,6 +644,23 @@ impl Needs {
                 waiting.extend(own.iter());
                 self.extend(&own);
             }
+            // The rows that a definer has read are the view's only while its owner may call that function.
+            if view.plan().is_some() && has_definers(catalog) {
+                let calls = view_mentions(catalog, view)?.calls.into_iter();
+                let is_definer = |id| {
+                    catalog
+                        .functions
+                        .get(id)
+                        .is_some_and(|of| of.options.is_definer)
+                };
+                for call in calls.filter(|call| is_definer(call.id)) {
+                    let need = Need {
+                        enough: Privileges::EXECUTE,
+                        ..Need::read(by.or_definer(catalog, call.definer), call.id)
+                    };
+                    self.add(need, &Columns::Relation);
+                }
+            }
             let above = maintained.filter(|id| *id != view.id && catalog.properties.has_security());
             if let Some(above) = above.and_then(|id| catalog.item(id)) {
                 let by = Holder::of_inputs(catalog, above, maintained);
@@ -656,7 +713,7 @@ fn inputs_of(
         );
     }
     let mut readers = BTreeSet::new();
-    if view.plan().is_some() && catalog.functions.iter().any(|of| of.options.is_definer) {
+    if view.plan().is_some() && has_definers(catalog) {
         let named = view_mentions(catalog, view)?.relations.into_iter();
         readers.extend(
             named
@@ -667,6 +724,10 @@ fn inputs_of(
     }
     readers.extend(inputs.into_iter().map(|id| (id, None)));
     Ok(readers)
+}
+
+fn has_definers(catalog: &Catalog) -> bool {
+    catalog.functions.iter().any(|of| of.options.is_definer)
 }
 
 /// The columns of an input that a view reads. Only the view's text tells, so that is planned only if

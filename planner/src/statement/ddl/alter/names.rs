@@ -436,8 +436,22 @@ fn kept_name(
         |place: &Range<usize>| output.place.start <= place.start && place.end <= output.place.end;
     let mut changes = changes.iter();
     let renamed = changes.any(|(place, _)| within(place) && name_at(sql, place) == output.name);
-    let end = renamed.then(|| closed_end(sql, &output.place))??;
+    let end = renamed.then(|| call_end(sql, closed_end(sql, &output.place)?))??;
     Some((end..end, format!(" AS {}", quote(&output.name))))
+}
+
+/// The end of the FILTER and OVER clauses that follow a place. The span of a call may leave them out.
+fn call_end(sql: &str, mut end: usize) -> Option<usize> {
+    let places = token_places(sql).ok()?;
+    loop {
+        let mut later = places.range(end..).map(|(start, end)| *start..*end);
+        match (later.next(), later.next()) {
+            (Some(word), Some(next)) if ["filter", "over"].contains(&&*name_at(sql, &word)) => {
+                end = closed_end(sql, &next)?;
+            }
+            _ => return Some(end),
+        }
+    }
 }
 
 /// The end of a place, extended until its brackets are closed: sqlparser's spans leave some out.

@@ -105,7 +105,7 @@ pub fn calls_replaced(before: &Catalog, after: &Catalog, view: GlobalId) -> bool
         after
             .functions
             .get(old.id)
-            .is_some_and(|new| !super::replace::means_the_same(old, new))
+            .is_some_and(|new| !old.means_the_same(new))
     };
     let mut replaced = before.functions.iter().filter(is_replaced);
     replaced.any(|function| {

@@ -15,7 +15,7 @@ use crate::statement::ddl::temporary::are_temporary;
 use crate::statement::ddl::view::{check_materializable, maintained_readers, reaches};
 use crate::statement::definition::declared::index_form;
 use crate::statement::{StatementContext, plan_stored_expr, plan_stored_query};
-use catalog::functions::{Language, TypeRef, UserFunction};
+use catalog::functions::{TypeRef, UserFunction};
 use catalog::{Catalog, Item, ItemKind};
 use plan::ScalarExpr;
 use plan::scalar::Unmaterializable;
@@ -64,24 +64,12 @@ pub(super) fn check_signature(
     )))
 }
 
-pub(super) fn means_the_same(old: &UserFunction, new: &UserFunction) -> bool {
-    old.body == new.body
-        && old.kind == new.kind
-        && old.parameters == new.parameters
-        && old.options.is_strict == new.options.is_strict
-        && old.options.search_path == new.options.search_path
-        && old.language == new.language
-        && old.options.is_definer == new.options.is_definer
-        && old.options.settings == new.options.settings
-        && (old.options.volatility == new.options.volatility || new.language == Language::Sql)
-}
-
 pub(super) fn replace(
     scx: &StatementContext<'_>,
     old: &UserFunction,
     new: UserFunction,
 ) -> Result<FunctionPlan, SqlError> {
-    if means_the_same(old, &new) {
+    if old.means_the_same(&new) {
         return Ok(FunctionPlan::put(new));
     }
     let before = scx.session.catalog;
