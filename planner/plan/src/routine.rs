@@ -16,16 +16,20 @@
 //! ```
 
 pub mod answers;
+mod formula;
 pub(crate) mod inline;
 mod interpreter;
 mod raise;
+mod value;
 
 use repr::{SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 
+pub use formula::Formula;
 pub use inline::{InlineRoutine, RECURSION};
 pub use interpreter::{Interpreter, Request, Rows, Unwinding};
 pub use raise::{Diagnostic, Raise, RaiseOption, Severity};
+pub use value::Value;
 
 /// The number of a variable.
 pub type Variable = u32;

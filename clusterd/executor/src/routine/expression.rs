@@ -7,7 +7,7 @@ use crate::transaction::snapshot::{query_planning_point, request_read_point};
 use catalog::Catalog;
 use optimizer::optimize::calls_routine;
 use plan::ScalarExpr;
-use plan::routine::QUERIED;
+use plan::routine::{Formula, QUERIED, Value};
 use plan::scalar::EvalCtx;
 use plan::scalar::sequence_calls::{SequenceAnswers, SequenceCall};
 use planner::SessionView;
@@ -94,6 +94,7 @@ impl Frame {
             preparer(attempt).limited(|| attempt.context.with_view(&catalog, plan_now))??;
         let planned = Arc::new(PlannedExpression {
             has_session_values: has_session_values(&plan.value),
+            formula: Formula::of(&plan.value),
             calls_routines: calls_routine(&plan.value),
             plan,
         });
@@ -142,7 +143,7 @@ impl Frame {
         &mut self,
         attempt: &mut Attempt<'_>,
         expr: &ScalarExpr,
-    ) -> Result<Row, Failure> {
+    ) -> Result<Value, Failure> {
         let answers = Arc::new(SequenceAnswers::default());
         let ctx = EvalCtx {
             sequences: Some(Arc::clone(&answers)),

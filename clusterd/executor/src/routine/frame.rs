@@ -34,7 +34,7 @@ use std::sync::Arc;
 /// A loop looks for a cancel after this number of iterations, and lets other tasks run after the second
 /// one. An iteration that needs the session counts like the first number of others.
 const ITERATIONS_PER_CHECK: u64 = 64;
-const ITERATIONS_PER_YIELD: u64 = 1024;
+const ITERATIONS_PER_YIELD: u64 = 4096;
 
 pub(super) struct Frame {
     pub(super) routine: Arc<Routine>,
@@ -173,9 +173,11 @@ impl Frame {
                     let Some(planned) = planned.filter(|planned| planned.is_plain()) else {
                         return Ok(Request::Evaluate(number));
                     };
-                    let value = self
-                        .interpreter
-                        .evaluate(&planned.plan.value, &attempt.context.eval)?;
+                    let ctx = &attempt.context.eval;
+                    let value = match &planned.formula {
+                        Some(formula) => self.interpreter.calculate(formula, ctx)?,
+                        None => self.interpreter.evaluate(&planned.plan.value, ctx)?,
+                    };
                     if let Some((variable, ty)) = &planned.plan.retypes {
                         self.types[*variable as usize] = Arc::clone(ty);
                     }

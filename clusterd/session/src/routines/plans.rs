@@ -5,6 +5,7 @@
 
 use crate::statement::prepared::Prepared;
 use catalog::Catalog;
+use plan::routine::Formula;
 use planner::routine::expression::ExpressionPlan;
 use planner::routine::{Routine, ValueType};
 use repr::RelationDesc;
@@ -36,6 +37,7 @@ pub struct RoutinePlans {
 
 pub struct PlannedExpression {
     pub plan: ExpressionPlan,
+    pub formula: Option<Formula>,
     /// Whether it has values such as `now()`, which each evaluation has to fill in.
     pub has_session_values: bool,
     pub calls_routines: bool,

@@ -78,7 +78,9 @@ pub fn is_cheap(expr: &ScalarExpr) -> bool {
         "float4",
         "float8",
     ];
-    const OTHERS: [&str; 28] = [
+    const OTHERS: [&str; 30] = [
+        "random_of",
+        "uuid_of_random",
         "with_operands",
         "operand",
         "bpchareq",

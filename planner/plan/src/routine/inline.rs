@@ -12,7 +12,9 @@
 //! each outermost call has the same fuel, and no handler catches an error that a limit has caused.
 
 use super::interpreter::malformed;
-use super::{FIRST_ARGUMENT, Interpreter, Program, Request, Unwinding, check_depth};
+use super::{
+    FIRST_ARGUMENT, Formula, Interpreter, Program, Request, Unwinding, Value, check_depth,
+};
 use crate::ScalarExpr;
 use crate::effort::{self, hold_row};
 use crate::scalar::EvalCtx;
@@ -35,6 +37,9 @@ const BYTES_PER_INSTRUCTION: usize = 1024;
 
 /// The cost of an instruction in the steps of [`effort`].
 const STEPS_PER_INSTRUCTION: usize = 64;
+
+/// After so many iterations of its loops, a call turns its expressions into formulas.
+const ITERATIONS_BEFORE_FORMULAS: u64 = 32;
 
 const CODE_VERSION: u8 = 1;
 const CODE_BYTES_MAX: usize = 16 << 20;
@@ -207,7 +212,7 @@ impl<'b> Body<'b> {
         let mut interpreter = Interpreter::new(Arc::clone(&self.routine.program));
         for (variable, arg) in (FIRST_ARGUMENT..).zip(args) {
             let value = arg.eval_in(ctx, columns, arena)?;
-            interpreter.set(variable, Row::pack_slice(&[value]));
+            interpreter.set(variable, Value::of(value));
         }
         let result = self.run(interpreter, ctx)?;
         Ok(arena.make_datum(|packer| packer.extend_row(result.as_ref())))
@@ -215,10 +220,17 @@ impl<'b> Body<'b> {
 
     fn run(self, mut interpreter: Interpreter, ctx: &EvalCtx) -> Result<Row> {
         let running = RunningCall::begin(self.routine.fuel)?;
+        let (mut iterations, mut formulas) = (0, vec![]);
         loop {
-            match self.step(&mut interpreter, &running, ctx) {
-                Ok(true) => {}
-                Ok(false) => return interpreter.result(),
+            match self.step(&mut interpreter, &running, &formulas, ctx) {
+                Ok(Request::Return) => return interpreter.result(),
+                Ok(Request::Iterate) => {
+                    iterations += 1;
+                    if iterations == ITERATIONS_BEFORE_FORMULAS {
+                        formulas.extend(self.expressions.iter().map(Formula::of));
+                    }
+                }
+                Ok(_) => {}
                 Err(error) => match interpreter.fail(error, |error, _| is_of_data(error)) {
                     Unwinding::Caught => {}
                     Unwinding::Uncaught(error) => return Err(error),
@@ -227,36 +239,40 @@ impl<'b> Body<'b> {
         }
     }
 
-    /// Returns whether the call goes on.
+    /// Answers the next request, and returns it.
     #[inline]
     fn step(
         self,
         interpreter: &mut Interpreter,
         call: &RunningCall,
+        formulas: &[Option<Formula>],
         ctx: &EvalCtx,
-    ) -> Result<bool> {
+    ) -> Result<Request> {
         call.spend(1)?;
         hold_row(interpreter.bytes())?;
-        match interpreter.resume()? {
+        let request = interpreter.resume()?;
+        match request {
             Request::Evaluate(number) => {
                 let expression = self
                     .expressions
                     .get(number as usize)
                     .ok_or_else(malformed)?;
                 let read = Cell::new(0);
-                let value = interpreter.evaluate_in(expression, ctx, Some(self), &read);
-                let bytes = read.get() + value.as_ref().map_or(0, Row::byte_len);
+                let value = match formulas.get(number as usize) {
+                    Some(Some(formula)) => interpreter.calculate_counted(formula, ctx, &read),
+                    _ => interpreter.evaluate_in(expression, ctx, Some(self), &read),
+                };
+                let bytes = read.get() + value.as_ref().map_or(0, Value::byte_len);
                 if bytes >= BYTES_PER_INSTRUCTION {
                     call.spend(bytes / BYTES_PER_INSTRUCTION)?;
                 }
                 let value = value?;
                 interpreter.give(value);
             }
-            Request::Notice(_) | Request::Release | Request::Iterate => {}
+            Request::Notice(_) | Request::Release | Request::Iterate | Request::Return => {}
             Request::Operate(_) => return Err(malformed()),
-            Request::Return => return Ok(false),
         }
-        Ok(true)
+        Ok(request)
     }
 }
 

@@ -1,7 +1,10 @@
 //! The state of one running call, and the steps that need nothing else.
 
 use super::inline::Body;
-use super::{Address, Condition, FOUND, Instruction, Place, Program, RESULT, ROW_COUNT, Variable};
+use super::{
+    Address, Condition, FOUND, Formula, Instruction, Place, Program, RESULT, ROW_COUNT, Value,
+    Variable,
+};
 use crate::ScalarExpr;
 use crate::scalar::EvalCtx;
 use crate::scalar::eval::Columns;
@@ -22,8 +25,7 @@ pub struct Interpreter {
     /// The instruction that is running, and the one after it.
     current: usize,
     next: usize,
-    /// Each is a row with one column. An empty row is NULL.
-    variables: Vec<Row>,
+    variables: Vec<Value>,
     loops: Vec<Loop>,
     tries: Vec<Try>,
     /// The errors whose handlers are running.
@@ -78,7 +80,7 @@ struct Try {
 
 /// The inputs of a routine's expressions.
 struct Variables<'a> {
-    values: &'a [Row],
+    values: &'a [Value],
     /// The routine that is running, if it is part of a plan.
     body: Option<Body<'a>>,
     /// Counts the bytes of the variables that are read.
@@ -92,9 +94,7 @@ impl<'a> Columns<'a> for Variables<'a> {
 
     #[inline]
     fn variable(&self, index: usize) -> Result<Datum<'a>> {
-        let bytes = self.values.get(index).map_or(0, Row::byte_len);
-        self.read.set(self.read.get() + bytes);
-        Ok(value_of(self.values, index))
+        Ok(counted_value_of(self.values, index, self.read))
     }
 
     fn routine(&self) -> Option<Body<'a>> {
@@ -103,15 +103,20 @@ impl<'a> Columns<'a> for Variables<'a> {
 }
 
 #[inline]
-fn value_of(variables: &[Row], index: usize) -> Datum<'_> {
-    let value = variables.get(index).and_then(|row| row.iter().next());
-    value.unwrap_or(Datum::Null)
+fn value_of(variables: &[Value], index: usize) -> Datum<'_> {
+    variables.get(index).map_or(Datum::Null, Value::datum)
+}
+
+#[inline]
+fn counted_value_of<'a>(variables: &'a [Value], index: usize, read: &Cell<usize>) -> Datum<'a> {
+    read.set(read.get() + variables.get(index).map_or(0, Value::byte_len));
+    value_of(variables, index)
 }
 
 impl Interpreter {
     pub fn new(program: Arc<Program>) -> Interpreter {
         let mut interpreter = Interpreter {
-            variables: vec![Row::empty(); program.variables as usize],
+            variables: vec![Value::NULL; program.variables as usize],
             program,
             current: 0,
             next: 0,
@@ -130,6 +135,7 @@ impl Interpreter {
     ///
     /// # Errors
     /// The caller passes them to [`Interpreter::fail`], like its own.
+    #[inline]
     pub fn resume(&mut self) -> Result<Request> {
         loop {
             self.current = self.next;
@@ -180,7 +186,7 @@ impl Interpreter {
                 Instruction::EndHandler => drop(self.caught.pop()),
                 Instruction::Diagnose { to, item } => {
                     let error = self.handled("GET STACKED DIAGNOSTICS")?;
-                    self.set(to, Row::pack_slice(&[Datum::String(item.of(error))]));
+                    self.set(to, Value::of(Datum::String(item.of(error))));
                 }
                 Instruction::Raise(raise) => {
                     if let Some(notice) = raise.run(|variable| self.get(variable))? {
@@ -202,7 +208,7 @@ impl Interpreter {
 
     /// The value of an expression over the variables. Callers evaluate within [`crate::guarded`].
     #[inline]
-    pub fn evaluate(&self, expression: &ScalarExpr, ctx: &EvalCtx) -> Result<Row> {
+    pub fn evaluate(&self, expression: &ScalarExpr, ctx: &EvalCtx) -> Result<Value> {
         self.evaluate_in(expression, ctx, None, &Cell::new(0))
     }
 
@@ -213,19 +219,33 @@ impl Interpreter {
         ctx: &EvalCtx,
         body: Option<Body<'_>>,
         read: &Cell<usize>,
-    ) -> Result<Row> {
+    ) -> Result<Value> {
         let (values, arena) = (&self.variables[..], RowArena::new());
         let variables = Variables { values, body, read };
         // Without `dyn`, the evaluator would be compiled once more.
         let variables: &dyn Columns<'_> = &variables;
-        Ok(Row::pack_slice(&[
-            expression.eval_in(ctx, variables, &arena)?
-        ]))
+        expression.eval_in(ctx, variables, &arena).map(Value::of)
+    }
+
+    /// The same as [`Interpreter::evaluate`] of the formula's expression.
+    #[inline]
+    pub fn calculate(&self, formula: &Formula, ctx: &EvalCtx) -> Result<Value> {
+        formula.evaluate(|index| value_of(&self.variables, index), ctx)
+    }
+
+    #[inline]
+    pub(super) fn calculate_counted(
+        &self,
+        formula: &Formula,
+        ctx: &EvalCtx,
+        read: &Cell<usize>,
+    ) -> Result<Value> {
+        formula.evaluate(|index| counted_value_of(&self.variables, index, read), ctx)
     }
 
     /// Answers [`Request::Evaluate`].
     #[inline]
-    pub fn give(&mut self, value: Row) {
+    pub fn give(&mut self, value: Value) {
         match self.program.instructions[self.current].0 {
             Instruction::Assign { to, .. } => self.set(to, value),
             Instruction::AssignRow { to, .. } => {
@@ -233,7 +253,7 @@ impl Interpreter {
                 self.set_found(true);
                 self.set_row_count(1);
             }
-            Instruction::JumpUnless { to, .. } if value.column(0) != Datum::TRUE => self.jump(to),
+            Instruction::JumpUnless { to, .. } if !value.datum().is_true() => self.jump(to),
             _ => {}
         }
     }
@@ -303,21 +323,21 @@ impl Interpreter {
 
     /// Variables beyond those of the program hold values of the session, such as `now()`.
     #[inline]
-    pub fn set(&mut self, variable: Variable, value: Row) {
-        let index = variable as usize;
+    pub fn set(&mut self, variable: Variable, value: impl Into<Value>) {
+        let (index, value) = (variable as usize, value.into());
         if index >= self.variables.len() {
-            self.variables.resize(index + 1, Row::empty());
+            self.variables.resize(index + 1, Value::NULL);
         }
         self.variable_bytes += value.heap_bytes();
         self.variable_bytes -= std::mem::replace(&mut self.variables[index], value).heap_bytes();
     }
 
     pub fn set_found(&mut self, is_found: bool) {
-        self.set(FOUND, Row::pack_slice(&[Datum::Bool(is_found)]));
+        self.set(FOUND, Value::of(Datum::Bool(is_found)));
     }
 
     pub fn set_row_count(&mut self, count: i64) {
-        self.set(ROW_COUNT, Row::pack_slice(&[Datum::Int64(count)]));
+        self.set(ROW_COUNT, Value::of(Datum::Int64(count)));
     }
 
     /// Begins a loop over the result of a statement.
@@ -408,7 +428,7 @@ impl Interpreter {
 }
 
 impl Loop {
-    fn next(&mut self) -> Result<Option<Row>> {
+    fn next(&mut self) -> Result<Option<Value>> {
         let value = match &mut self.values {
             Values::Range { next, last, step } => {
                 let is_inside = if *step > 0 {
@@ -418,13 +438,13 @@ impl Loop {
                 };
                 let value = i32::try_from(*next).ok().filter(|_| is_inside);
                 *next += *step;
-                value.map(|value| Row::pack_slice(&[Datum::Int32(value)]))
+                value.map(|value| Value::of(Datum::Int32(value)))
             }
             Values::Held { rows, next } => {
                 *next += 1;
-                rows.get(*next - 1).cloned()
+                rows.get(*next - 1).cloned().map(Value::from)
             }
-            Values::Streamed(rows) => rows.next().transpose()?,
+            Values::Streamed(rows) => rows.next().transpose()?.map(Value::from),
         };
         self.has_run |= value.is_some();
         Ok(value)
