@@ -30,6 +30,7 @@ mod postgres;
 mod processor;
 mod reads;
 mod recovery;
+mod routines;
 mod scale;
 mod side_by_side;
 mod spellings;
@@ -65,6 +66,8 @@ enum Command {
     /// Pages, ranges, joins and other reads of applications from tables and materialized views,
     /// beside PostgreSQL 15 with the same indexes.
     Reads(reads::Options),
+    /// Loops in PL/pgSQL beside PostgreSQL 15, and writes with and without a trigger.
+    Routines(routines::Options),
     /// Many clients that increment one row, and transactions that change the catalog at the same
     /// time, beside PostgreSQL 15.
     Conflicts(conflicts::Options),
@@ -134,6 +137,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Access(options) => access::run(&options).await,
         Command::OneShot(options) => one_shot::run(&options).await,
         Command::Reads(options) => reads::run(&options).await,
+        Command::Routines(options) => routines::run(&options).await,
         Command::Conflicts(options) => conflicts::run(&options).await,
         Command::Catalog(options) => catalog::run(&options).await,
         Command::Expiry(options) => expiry::run(&options).await,

@@ -117,6 +117,10 @@ impl Pair {
             .sum())
     }
 
+    pub fn clusterd_pid(&self) -> u32 {
+        self.clusterd.pid()
+    }
+
     pub fn targets(&self) -> [Target; 2] {
         [self.postgres.target(), self.clusterd.target()]
     }
