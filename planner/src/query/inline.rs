@@ -54,6 +54,8 @@ pub(crate) struct Inlining {
     are_calls_opaque: Cell<bool>,
     /// The functions that are being expanded, the outermost first.
     stack: Vec<GlobalId>,
+    /// How many of them are SECURITY DEFINER.
+    pub definers: usize,
     /// The function whose body is planned, with what stands for each of its arguments.
     frame: Option<(Arc<UserFunction>, Vec<Typed>)>,
     /// The routine whose body is planned as an expression.

@@ -57,12 +57,6 @@ impl PureRoutine {
 
     /// All scalars, also those in the operators of its queries.
     fn visit_mut(&mut self, f: &mut dyn FnMut(&mut HirScalar)) {
-        fn visit(expr: &mut HirScalar, f: &mut dyn FnMut(&mut HirScalar)) {
-            f(expr);
-            expr.nested_mut()
-                .into_iter()
-                .for_each(|(part, _)| visit(part, f));
-        }
         let queries = self.queries.iter_mut().map(QueryColumn::value_mut);
         self.expressions
             .iter_mut()
@@ -70,11 +64,29 @@ impl PureRoutine {
             .for_each(|expr| visit(expr, f));
     }
 
+    /// Whether a query calls a routine that has RAISE EXCEPTION, ASSERT or INTO STRICT.
+    fn has_raising_query(&mut self) -> bool {
+        let mut found = false;
+        for query in &mut self.queries {
+            visit(query.value_mut(), &mut |part| {
+                found |= is_raising_call(part)
+            });
+        }
+        found
+    }
+
     fn any(&mut self, test: impl Fn(&HirScalar) -> bool) -> bool {
         let mut found = false;
         self.visit_mut(&mut |part| found |= test(part));
         found
     }
+}
+
+fn visit(expr: &mut HirScalar, f: &mut dyn FnMut(&mut HirScalar)) {
+    f(expr);
+    expr.nested_mut()
+        .into_iter()
+        .for_each(|(part, _)| visit(part, f));
 }
 
 pub(super) fn call(
@@ -193,10 +205,30 @@ fn check_whole(
             .any(|of| of.reads_view(qcx.session.catalog))
     {
         "is SECURITY DEFINER and reads a plain view"
+    } else if qcx.inlining.definers
+        > usize::from(function.options.is_definer && pure.queries.len() == 1)
+        && pure.has_raising_query()
+    {
+        // A dataflow goes on beside an error, so the caller's own errors could show the rows that a check denies.
+        "has the rights of a SECURITY DEFINER, and leaves its checks to the functions in a query"
     } else {
         return Ok(());
     };
     Err(refusal(reason))
+}
+
+fn is_raising_call(part: &HirScalar) -> bool {
+    let HirScalar::Call { func, args, .. } = part else {
+        return false;
+    };
+    let Some((HirScalar::Literal(Ok(code), _), expressions)) =
+        args.split_first().filter(|_| func.name() == "routine")
+    else {
+        return false;
+    };
+    let is_error = |part: &HirScalar| matches!(part, HirScalar::Literal(Err(_), _));
+    InlineRoutine::decode(code.column(0)).is_ok_and(|routine| routine.raises())
+        || expressions.iter().any(|expr| expr.any(&mut { is_error }))
 }
 
 fn depends_on_role(part: &HirScalar) -> bool {

@@ -336,7 +336,10 @@ impl PureRoutine {
         let unnest = table_call(
             qcx,
             "unnest",
-            vec![Typed::new(array.shifted(1), element.clone().array_of())],
+            vec![Typed::new(
+                HirScalar::column(width).shifted(1),
+                element.clone().array_of(),
+            )],
             0,
         )?;
         let computed = Hir::FlatMap {
@@ -355,7 +358,9 @@ impl PureRoutine {
             inputs.push(lateral(reached, rows.shifted(1)));
         }
         let has_relations = inputs.len() > 1;
-        let rows = lateral(row, Hir::Union { inputs }).project(vec![width]);
+        // A call that raises an error returns no rows, also none of an earlier RETURN QUERY.
+        let row = with_evaluated(row.map(vec![array]), width);
+        let rows = lateral(row, Hir::Union { inputs }).project(vec![width + 1]);
         // The caller's conditions must not see rows that the routine does not return.
         Ok(if has_relations { rows.barrier() } else { rows })
     }
@@ -476,6 +481,14 @@ fn cardinality(qcx: &QueryContext<'_>, array: Typed) -> Result<HirScalar> {
     super::convert(qcx, count, &SqlType::Int64.into())
 }
 
+/// The rows for which a column has been computed without an error, even if nothing else reads it.
+fn with_evaluated(rows: Hir, column: usize) -> Hir {
+    let nulls = HirScalar::call("num_nulls", vec![HirScalar::column(column)], SqlType::Int32);
+    let one = HirScalar::literal(Datum::Int32(1), SqlType::Int32);
+    rows.filter(vec![HirScalar::call("le", vec![nulls, one], SqlType::Bool)])
+}
+
+/// PERFORM is often there for the errors of its select list.
 fn count_of(rows: Hir) -> HirScalar {
     let count = HirAggregate {
         func: AggregateFunc::Count,
@@ -484,7 +497,7 @@ fn count_of(rows: Hir) -> HirScalar {
         ty: SqlType::Int64.nullable(false),
     };
     let counted = Hir::Reduce {
-        input: Box::new(rows),
+        input: Box::new(with_evaluated(rows, 0)),
         group_key: vec![],
         aggregates: vec![count],
         global: true,

@@ -134,7 +134,15 @@ fn a_materialized_view_shows_the_rows_of_a_definer_only_as_a_call_would() {
              revoke execute on function users from public
              table probe -- 1
              set role app
-             table probe -- 42501",
+             table probe -- 42501
+             reset role
+             create function next(int) returns int security definer language plpgsql as 'begin return $1 + 1; end'
+             set role app
+             create materialized view computed as select next(1)
+             reset role
+             revoke execute on function next from public
+             set role app
+             table computed -- 2",
         )
         .await;
     });

@@ -95,6 +95,12 @@ impl InlineRoutine {
         &self.program.name
     }
 
+    /// Whether one of its instructions raises an error.
+    pub fn raises(&self) -> bool {
+        let mut instructions = self.program.instructions.iter();
+        instructions.any(|(of, _)| matches!(of, super::Instruction::Raise(raise) if raise.severity == super::Severity::Exception))
+    }
+
     pub fn arguments(&self) -> usize {
         self.arguments as usize
     }

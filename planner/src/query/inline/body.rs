@@ -167,6 +167,7 @@ pub(crate) fn inside<T>(
             Rc::clone(&qcx.inlining.routines)
         },
         stack: [&stack[..], &[function.id]].concat(),
+        definers: qcx.inlining.definers + usize::from(definer.is_some()),
         ..Inlining::default()
     };
     // A definition has no role while its names are looked up, so they are checked afterwards.

@@ -214,12 +214,15 @@ impl Needs {
         catalog: &Catalog,
     ) -> Result<Needs, SqlError> {
         let mut needs = Needs::default();
-        let own = statement
+        let has_definer = statement.calls_with_definer().next().is_some();
+        for (need, columns) in statement
             .0
             .iter()
-            .filter(|(need, _)| need.by.maintained().is_none());
-        for (need, columns) in own {
-            if matches!(need.by, Holder::Definer { .. }) || need.enough == Privileges::EXECUTE {
+            .filter(|(need, _)| need.by.maintained().is_none())
+        {
+            if matches!(need.by, Holder::Definer { .. })
+                || has_definer && need.enough == Privileges::EXECUTE
+            {
                 needs.add(*need, columns);
             }
         }
@@ -646,7 +649,9 @@ impl Needs {
             }
             // The rows that a definer has read are the view's only while its owner may call that function.
             if view.plan().is_some() && has_definers(catalog) {
-                let calls = view_mentions(catalog, view)?.calls.into_iter();
+                let mentions = view_mentions(catalog, view)?;
+                let has_rows = mentions.relations.iter().any(|of| of.definer.is_some());
+                let calls = mentions.calls.into_iter().filter(|_| has_rows);
                 let is_definer = |id| {
                     catalog
                         .functions
