@@ -5,12 +5,14 @@
 
 pub mod speculation;
 
+use crate::adapter::Adapter;
 use host::Instant;
 use speculation::Speculation;
 use std::time::Duration;
 
 /// Later statements of a long request get a new read point. Otherwise one that follows `pg_sleep`
-/// could miss the commits of that time.
+/// could miss the commits of that time. A confirmation lasts for at least a round trip, or a request on a slow
+/// network would do little but wait for the next one.
 const CONFIRMED_FOR: Duration = Duration::from_millis(10);
 /// After a failed validation, this many of the session's requests wait for their read points. The
 /// number doubles while validations fail soon after such a pause.
@@ -22,7 +24,7 @@ const CAUTIOUS_REQUESTS_MAX: u32 = 256;
 pub struct Request {
     /// Outside of a request, no confirmation is shared.
     is_open: bool,
-    confirmed_at: Option<Instant>,
+    confirmed_until: Option<Instant>,
     speculation: Option<Box<Speculation>>,
     /// The number of requests since a validation of this session has failed.
     since_loss: u32,
@@ -32,26 +34,27 @@ pub struct Request {
 impl Request {
     /// Called when statements have arrived that no earlier confirmation covers.
     pub fn begin(&mut self) {
-        (self.is_open, self.confirmed_at) = (true, None);
+        (self.is_open, self.confirmed_until) = (true, None);
         self.since_loss = self.since_loss.saturating_add(1);
     }
 
     pub fn end(&mut self) {
-        (self.is_open, self.confirmed_at) = (false, None);
+        (self.is_open, self.confirmed_until) = (false, None);
     }
 
     /// Whether this node has applied all that was acknowledged before the request arrived.
     pub fn is_confirmed(&self, now: impl FnOnce() -> Instant) -> bool {
-        (self.confirmed_at).is_some_and(|at| now().since(at) < CONFIRMED_FOR)
+        (self.confirmed_until).is_some_and(|until| now() < until)
     }
 
-    pub fn note_confirmed(&mut self, now: Instant) {
-        self.confirmed_at = self.is_open.then_some(now);
+    pub fn note_confirmed(&mut self, adapter: &Adapter) {
+        let lasts = CONFIRMED_FOR.max(adapter.env().group().round_trip());
+        self.confirmed_until = self.is_open.then(|| adapter.host().clock.now() + lasts);
     }
 
     /// Makes the next attempt ask the leader, for the commit that the last one has lost to.
     pub fn forget_confirmation(&mut self) {
-        self.confirmed_at = None;
+        self.confirmed_until = None;
     }
 
     pub fn note_lost(&mut self) {

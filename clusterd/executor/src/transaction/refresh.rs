@@ -56,9 +56,9 @@ pub async fn refresh_if_read_committed(attempt: &mut Attempt<'_>) -> Result<()> 
         let point = match known {
             Some(point) => point,
             None => {
-                let point = attempt.adapter.read_points().join().await?;
-                let now = attempt.adapter.host().clock.now();
-                attempt.request_mut().note_confirmed(now);
+                let adapter = attempt.adapter;
+                let point = adapter.read_points().join().await?;
+                attempt.request_mut().note_confirmed(adapter);
                 point
             }
         };

@@ -86,8 +86,8 @@ pub async fn statement_read_point(attempt: &mut Attempt<'_>) -> Result<ReadPoint
 async fn noted_point(attempt: &mut Attempt<'_>) -> Result<ReadPoint> {
     let point = new_point(attempt.adapter, attempt.context, attempt.messages).await?;
     if point.is_confirmed() {
-        let now = attempt.adapter.host().clock.now();
-        attempt.request_mut().note_confirmed(now);
+        let adapter = attempt.adapter;
+        attempt.request_mut().note_confirmed(adapter);
     }
     Ok(point)
 }

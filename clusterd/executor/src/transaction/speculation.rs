@@ -294,7 +294,7 @@ pub async fn validate(attempt: &mut Attempt<'_>) -> Result<()> {
         if !is_confirmed? {
             return Err(fail(attempt, None));
         }
-        (attempt.request_mut()).note_confirmed(adapter.host().clock.now());
+        attempt.request_mut().note_confirmed(adapter);
         let point = confirmed_state(adapter);
         check(attempt, taken?, &point.state)?;
         let has_catalog = point.state.catalog().version == version
