@@ -473,6 +473,25 @@ fn answers_of_any_size_are_sent() {
     });
 }
 
+/// Otherwise psql would run the rows of a script as statements.
+#[test]
+fn the_error_of_a_statement_trigger_comes_after_the_request_for_rows() {
+    let node = Node::start();
+    let mut raw = Raw::session(node.server.sql_addr()).expect("a session");
+    let create = "create table t (k int);
+        create function refuse() returns trigger language plpgsql as $$ begin raise 'refused'; end $$;
+        create trigger refuse before insert on t execute function refuse()";
+    raw.query(create).expect("create");
+    for rows in [&b""[..], b"1\n", b"x\n"] {
+        raw.send(b'Q', &cstr("copy t from stdin")).expect("copy");
+        raw.until(b'G').expect("CopyInResponse");
+        raw.send(b'd', rows).expect("data");
+        raw.send(b'c', &[]).expect("CopyDone");
+        let answer = raw.until(b'Z').expect("an answer");
+        assert_eq!(answer[0].field(b'C').as_deref(), Some("P0001"));
+    }
+}
+
 /// A client may send for hours.
 #[test]
 fn a_bad_row_is_told_while_the_client_still_sends() {

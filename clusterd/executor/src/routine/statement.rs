@@ -70,7 +70,9 @@ impl Frame {
             }
         };
         let count = match output {
-            Output::Rows(rows) => self.take_rows(attempt, number, &prepared, rows, result)?,
+            Output::Rows(rows) => self
+                .take_rows(attempt, number, &prepared, rows, result)
+                .inspect_err(|error| self.note_strict_failure(error, source))?,
             Output::Complete(tag) => without_rows(&tag, result)?,
             Output::Empty => without_rows("", result)?,
             Output::CopyIn(_) | Output::CopyOut(_) | Output::Backup(_) | Output::Subscribe(_) => {
@@ -93,6 +95,16 @@ impl Frame {
             self.interpreter.set_found(count > 0);
         }
         Ok(())
+    }
+
+    /// A handler sees FOUND as INTO has left it when there were too many rows, or none.
+    fn note_strict_failure(&mut self, error: &SqlError, source: &StatementSource) {
+        let is_found = error.sqlstate == SqlState::TOO_MANY_ROWS;
+        if matches!(source, StatementSource::Written(_))
+            && (is_found || error.sqlstate == SqlState::NO_DATA_FOUND)
+        {
+            self.interpreter.set_found(is_found);
+        }
     }
 
     /// Runs a statement of the body. The variables that it may name are its parameters.

@@ -11,7 +11,7 @@ use repr::{Diff, GlobalId, Row, SqlError, SqlState};
 use session::Attempt;
 use session::transaction::events::{DeferredEvent, RowChange, TableEvents};
 use session::transaction::failure::Failure;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 type TransitionRows = BTreeMap<(GlobalId, Event), Arc<Vec<(Row, Diff)>>>;
@@ -26,7 +26,9 @@ pub enum Due {
 
 /// Fires the triggers that the statement which has just ended has queued.
 pub async fn fire_queued(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
-    for events in attempt.txn.current_mut().take_events() {
+    let mut queues = vec![];
+    let tables = attempt.txn.current_mut().take_events();
+    for events in &tables {
         let role = attempt
             .context
             .is_of_server()
@@ -34,22 +36,26 @@ pub async fn fire_queued(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
         let role = role
             .transpose()?
             .unwrap_or_else(|| Arc::from(attempt.context.role()));
-        let attempt = &mut attempt.nested();
         let mut queue = Queue {
-            events: &events,
+            events,
             role,
+            deferred: BTreeSet::new(),
             transition_rows: BTreeMap::new(),
         };
+        queue.defer(attempt)?;
+        queues.push(queue);
+    }
+    // The statement's deferred events thus come before those that its immediate triggers cause.
+    for mut queue in queues {
+        let (events, attempt) = (queue.events, &mut attempt.nested());
         for (change, due) in events.rows() {
             for trigger in due {
-                queue
-                    .fire_or_defer(attempt, trigger, change.clone())
-                    .await?;
+                queue.fire(attempt, trigger, change).await?;
             }
         }
         for &(ref trigger, event) in &events.statement_triggers {
             queue
-                .fire_or_defer(attempt, trigger, RowChange::of_statement(event))
+                .fire(attempt, trigger, &RowChange::of_statement(event))
                 .await?;
         }
     }
@@ -60,30 +66,49 @@ pub async fn fire_queued(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
 struct Queue<'a> {
     events: &'a TableEvents,
     role: Arc<str>,
+    /// The triggers whose events have moved to the transaction.
+    deferred: BTreeSet<GlobalId>,
     transition_rows: TransitionRows,
 }
 
 impl Queue<'_> {
-    async fn fire_or_defer(
+    /// Only row triggers can be deferred.
+    fn defer(&mut self, attempt: &mut Attempt<'_>) -> Result<()> {
+        for (change, due) in self.events.rows() {
+            for trigger in due {
+                if is_deferred(attempt, trigger) {
+                    self.deferred.insert(trigger.id);
+                    let event = self.event(trigger, change);
+                    attempt
+                        .txn
+                        .deferred_events_mut()
+                        .push(event, attempt.memory)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn fire(
         &mut self,
         attempt: &mut Attempt<'_>,
         trigger: &Arc<Trigger>,
-        change: RowChange,
+        change: &RowChange,
     ) -> Result<(), Failure> {
+        if self.deferred.contains(&trigger.id) {
+            return Ok(());
+        }
         self.show_transition_tables(attempt, trigger, change.event);
-        let event = DeferredEvent {
+        fire(attempt, &self.event(trigger, change)).await
+    }
+
+    fn event(&self, trigger: &Arc<Trigger>, change: &RowChange) -> DeferredEvent {
+        DeferredEvent {
             table: Arc::clone(&self.events.table),
             trigger: Arc::clone(trigger),
-            change,
+            change: change.clone(),
             role: Arc::clone(&self.role),
-        };
-        if is_deferred(attempt, trigger) {
-            return Ok(attempt
-                .txn
-                .deferred_events_mut()
-                .push(event, attempt.memory)?);
         }
-        fire(attempt, &event).await
     }
 
     fn show_transition_tables(

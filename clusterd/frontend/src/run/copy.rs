@@ -61,8 +61,16 @@ pub(crate) async fn copy_from(
     let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     let item = catalog.item(plan.table).ok_or_else(SqlError::conflict)?;
     let firing = Firing::plan(attempt, item, &[Event::Insert], point)?;
+    let mut error = None;
     if let Some(firing) = &firing {
-        firing.begin(attempt).await?;
+        match firing.begin(attempt).await {
+            Err(Failure::Sql(raised))
+                if plan.place.is_none() && !raised.is_conflict() && !raised.fatal =>
+            {
+                error = Some(raised)
+            }
+            fired => fired?,
+        }
         if firing.planned().change_rows() {
             plan.rules = RowRules::new(&catalog, item, &|_| true)?;
         }
@@ -76,7 +84,10 @@ pub(crate) async fn copy_from(
         check_is_in_block(attempt)?;
     }
     let triggers = firing.map(|firing| Arc::clone(firing.planned()));
-    Ok(begin_copy(attempt, plan, triggers, point)?)
+    match begin_copy(attempt, plan, triggers, point) {
+        Ok(copy) => Ok(CopyIn { error, ..copy }),
+        Err(later) => Err(error.unwrap_or(later).into()),
+    }
 }
 
 fn begin_copy(
@@ -151,6 +162,7 @@ fn begin_copy(
             bytes.min(attempt.memory.bytes_max() / 4)
         }),
         load: None,
+        error: None,
         progress: attempt.activity().begin_copy(CopyCommand {
             relation: Some(item.id),
             is_from: true,
@@ -177,6 +189,7 @@ fn is_fresh(txn: &Transaction, item: &Item, point: &ReadPoint) -> bool {
 
 /// Completes and checks the rows that have arrived since the last call.
 pub(crate) fn check_copied(messages: &mut Messages, copy: &mut CopyIn) -> Result<()> {
+    copy.error.take().map_or(Ok(()), Err)?;
     for notice in copy.decoder.take_notices() {
         messages.notice(notice);
     }

@@ -31,6 +31,9 @@ pub struct CopyIn {
     /// With the number of rows that it has.
     pub load: Option<(Box<table_engine::table::LoadWriter>, u64)>,
     pub progress: Arc<CopyProgress>,
+    /// The error of a BEFORE STATEMENT trigger. As in PostgreSQL, the client gets it once it sends rows: psql would
+    /// otherwise run those of a script as statements.
+    pub error: Option<repr::SqlError>,
     /// `None`: the data comes from the client.
     pub remote: Option<Remote>,
 }

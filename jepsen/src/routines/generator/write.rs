@@ -113,7 +113,9 @@ impl Generator {
         self.uses("write: INSERT");
         let scope = &target.scope;
         let key = self.integer_within(scope, first_key, 3 * first_key + 3);
-        let has_value = self.dice.chance(75);
+        // clusterd computes the defaults of all rows before it finds a duplicate key.
+        let has_value =
+            self.dice.chance(75) || !target.is_single && self.defaults.contains(&target.relation);
         let (name, columns) = (target.relation.name(), columns(target, has_value));
         let source = if target.is_single {
             format!("values ({})", self.new_row(target, scope, &key, has_value))
