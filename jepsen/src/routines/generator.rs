@@ -40,6 +40,7 @@ pub fn program(seed: u64, number: u64) -> Program {
         routines: Vec::new(),
         write_costs: BTreeMap::new(),
         defaults: Vec::new(),
+        uncopied: Vec::new(),
         views: Vec::new(),
         deferrable_triggers: Vec::new(),
         names: 0,
@@ -67,6 +68,9 @@ struct Generator {
     write_costs: BTreeMap<Relation, u32>,
     /// The tables whose column `v` has a default.
     defaults: Vec<Relation>,
+    /// The relations with a BEFORE STATEMENT trigger. If that fails a COPY, PostgreSQL answers one Sync more than the
+    /// driver expects, and the driver closes its connection.
+    uncopied: Vec<Relation>,
     /// The names of the materialized views.
     views: Vec<String>,
     deferrable_triggers: Vec<String>,

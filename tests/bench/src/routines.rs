@@ -142,8 +142,10 @@ async fn triggers(pair: &mut Pair, options: &Options) -> Result<()> {
         ensure!(done.failed == 0.0, "{} transactions failed", done.failed);
         Ok(done.per_second)
     };
-    let loads: [(&str, &dyn Fn(&Target) -> Result<f64>); 2] =
-        [("INSERT", &inserts), ("pgbench", &transactions)];
+    let loads = [
+        ("INSERT", &inserts as &dyn Fn(&Target) -> _),
+        ("pgbench", &transactions),
+    ];
     println!("| {CLIENTS} connections | no trigger | a trigger sets `updated_at` | ratio | goal |");
     println!("|---|---|---|---|---|");
     for (what, load) in loads {

@@ -144,6 +144,7 @@ impl Generator {
 
     fn copy(&mut self, scope: &Scope) -> Option<String> {
         let relation = self.write_target(scope, false)?.relation;
+        (!self.uncopied.contains(&relation)).then_some(())?;
         let (first, has_v) = (self.dice.range(4, 16), self.dice.chance(70));
         self.note_default(relation, has_v);
         let row = |offset| match has_v {

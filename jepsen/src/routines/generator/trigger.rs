@@ -138,6 +138,9 @@ impl Generator {
             relation.name()
         );
         self.define(&definition);
+        if kind == BeforeStatement && head.events.contains(&"insert") {
+            self.uncopied.push(relation);
+        }
         *self.write_costs.entry(relation).or_default() += self.cost;
     }
 

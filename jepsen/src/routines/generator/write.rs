@@ -61,6 +61,12 @@ impl Generator {
         if call.is_some() {
             self.uses("call: in RETURNING");
         }
+        // A subquery puts the write into WITH.
+        let row = if !is_single && write.contains("insert into") {
+            row.pure()
+        } else {
+            row
+        };
         let column = call.unwrap_or_else(|| self.integer(&row));
         Some(format!("{write} returning {column}"))
     }
