@@ -227,8 +227,7 @@ fn enter(
         return Ok(None);
     }
     let owner = catalog
-        .roles
-        .get(&function.owner)
+        .role(function.owner)
         .ok_or_else(|| SqlError::internal("a function has no owner"))?;
     let path = (options.search_path.as_ref()).map(|path| setting_text("search_path", path));
     let clauses = (options.settings.iter()).map(|(name, value)| (name.as_str(), value.as_str()));

@@ -112,8 +112,7 @@ fn record(table: &Item, row: &Row) -> Row {
 
 pub(super) fn owner_of(catalog: &Catalog, table: &Item) -> Result<Arc<str>> {
     let owner = catalog
-        .roles
-        .get(&table.owner)
+        .role(table.owner)
         .ok_or_else(|| SqlError::internal("a table has no owner"))?;
     Ok(Arc::from(owner.name.as_str()))
 }

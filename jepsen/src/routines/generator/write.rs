@@ -53,8 +53,9 @@ impl Generator {
         let (write, row) = (self.simple_write(&target)?, target.scope.with_row("t"));
         self.uses("write: RETURNING");
         // clusterd makes these calls when all rows have been computed, and before it checks their keys.
-        let has_same_order =
-            is_single && (!write.contains("insert into") || write.contains("on conflict"));
+        let has_same_order = is_single
+            && !write.contains(" set id = ")
+            && (!write.contains("insert into") || write.contains("on conflict"));
         let call = (self.dice.chance(40) && has_same_order)
             .then(|| self.effect(&row))
             .flatten();
