@@ -2,15 +2,14 @@
 
 use super::access::Stored;
 use super::anti::unarranged;
+use super::constants::with_constants_folded;
 use super::pipeline::{Pipeline, RowBuffer, Source, Step};
 use super::recursive::partition::is_partitioned_by;
 use super::restriction::{Restriction, passes_through};
-use super::{AccessPlanner, Query, anti, in_list};
+use super::{AccessPlanner, Query, anti};
 use plan::mfp::{Mfp, MfpPlan};
 use plan::mir::{Id, Mir, RecursionKind};
-use plan::scalar::EvalCtx;
-use plan::scalar::ScalarExpr;
-use repr::{RowArena, SqlError};
+use repr::SqlError;
 
 impl<'q> Query<'q> {
     /// The pipeline of the rows of a plan that satisfy a restriction. Buffers that it needs are
@@ -264,38 +263,4 @@ impl<'q> AccessPlanner<'q> {
         }
         with_constants_folded(mfp, self.env.ctx)
     }
-}
-
-/// The block with the expressions computed that depend on no row.
-pub(super) fn with_constants_folded(mut mfp: Mfp, ctx: &EvalCtx) -> Mfp {
-    mfp.visit_expressions_mut(&mut |e| {
-        fold(e, ctx);
-        e.visit_mut_post(&mut |part| {
-            if let Some(test) = in_list::in_list(part) {
-                *part = test;
-                fold(part, ctx);
-            }
-        });
-    });
-    mfp
-}
-
-/// Computes calls whose arguments are known. One that fails is left to the rows that need it.
-fn fold(e: &mut ScalarExpr, ctx: &EvalCtx) {
-    e.visit_mut_post(&mut |e| {
-        let ty = match e {
-            ScalarExpr::Call { args, ty, .. }
-                if args.iter().all(|arg| arg.as_literal().is_some()) =>
-            {
-                ty.clone()
-            }
-            _ => return,
-        };
-        let arena = RowArena::new();
-        let known = e.eval(ctx, &[], &arena);
-        let known = known.map(|value| ScalarExpr::literal(value, ty));
-        if let Ok(known) = known {
-            *e = known;
-        }
-    });
 }

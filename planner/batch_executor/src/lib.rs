@@ -27,6 +27,7 @@ mod answer;
 mod anti;
 mod build;
 mod consolidate;
+mod constants;
 mod estimate;
 mod expressions;
 mod first;

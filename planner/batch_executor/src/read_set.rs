@@ -12,7 +12,7 @@
 //! Counts and samples are not recorded, because they decide only how the result is computed.
 
 use crate::access::Stored;
-use crate::build::with_constants_folded;
+use crate::constants::with_constants_folded;
 use crate::expressions::conditions;
 use crate::spans::{Edge, OuterRow, SpanFinder};
 use crate::{
