@@ -57,7 +57,7 @@ pub struct InlineRoutine {
 
 thread_local! {
     /// The number of calls that are running, and the fuel that they have left.
-    static RUNNING: Cell<(usize, u64)> = const { Cell::new((0, 0)) };
+    static RUNNING: Cell<(usize, u64)> = const { Cell::new((0, u64::MAX)) };
     /// The code that has run last. Most plans call one routine for row after row.
     static LAST: RefCell<Option<(Vec<u8>, Arc<InlineRoutine>)>> = const { RefCell::new(None) };
 }
@@ -153,9 +153,7 @@ impl RunningCall {
         check_depth(depth)?;
         let left = match depth {
             0 if effort::current().is_some() => u64::MAX,
-            0 if left > 0 && fault_injection::Bug::FuelSharedByCalls.is_active() => {
-                left.min(fuel.into())
-            }
+            0 if fault_injection::Bug::FuelSharedByCalls.is_active() => left.min(fuel.into()),
             0 => fuel.into(),
             _ => left,
         };
