@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::webhooks::{added, post};
 use crate::support::mesh::{form_with, sessions};
 use crate::support::node::{Node, all, column, refusal, run};
-use crate::support::wait::{soon, until};
+use crate::support::wait::{PATIENCE, soon, until};
 
 const LOGGED: &str = "clusterd_wal_written_bytes_total";
 /// Between 1 MiB and an eighth of `--tail-bytes`, from which on every write is a load.
@@ -92,15 +92,25 @@ fn a_node_copies_a_recent_load_once_its_queries_read_it() {
     run(async {
         let (mesh, _dir) = four_nodes().await;
         let sql = sessions(&mesh).await;
-        large_table(&sql[0], "loaded", "").await;
-        let began = Instant::now();
         let fewest = "select min(cardinality(node_ids)) from mz_internal.mz_parts";
-        soon(&sql[0], fewest, "3").await;
-        for node in &sql {
-            let count = column(node, "select count(*) from loaded where v like 'x%'").await;
-            assert_eq!(count, "17000");
-        }
-        soon(&sql[0], fewest, "4").await;
+        // If a copy is late, the fourth node stands in, and then keeps its copy without any query.
+        until("a load has only three copies", async || {
+            all(&sql[0], &["drop table if exists loaded"]).await;
+            large_table(&sql[0], "loaded", "").await;
+            let copies = sql[0].wait_for(fewest, PATIENCE, |found| ["3", "4"].contains(&found));
+            copies.await.expect("enough copies") == "3"
+        })
+        .await;
+        let began = Instant::now();
+        // A substitute whose copy was cancelled may still have the file for a moment.
+        until("the fourth node has a copy", async || {
+            for node in &sql {
+                let count = column(node, "select count(*) from loaded where v like 'x%'").await;
+                assert_eq!(count, "17000");
+            }
+            column(&sql[0], fewest).await == "4"
+        })
+        .await;
         // After a minute without loads, all nodes would copy the table anyway.
         assert!(began.elapsed() < Duration::from_secs(50));
     });
