@@ -31,6 +31,8 @@ pub fn with_variables(scope: &Scope) -> Scope {
     scope
 }
 
+const FOR_OVER_WRITE: &str = "loop: FOR over a write";
+
 impl Generator {
     /// Between one and `count_max` statements, each on its own lines.
     pub fn statements(&mut self, scope: &Scope, count_max: i64) -> String {
@@ -226,10 +228,7 @@ impl Generator {
             }
             10 if has_effects => {
                 let write = self.write_returning(scope, false)?;
-                (
-                    "loop: FOR over a write",
-                    format!("for {name} in {write} loop"),
-                )
+                (FOR_OVER_WRITE, format!("for {name} in {write} loop"))
             }
             _ => return None,
         };
@@ -237,6 +236,8 @@ impl Generator {
         let mut inner = scope.nested().repeated(QUERY_ROWS);
         inner.integers.push(variable);
         inner.loops.push(label.clone());
+        // PostgreSQL cannot end a transaction in such a loop.
+        inner.may_commit &= construct != FOR_OVER_WRITE;
         // A bound cursor has one portal for its name, which a recursive call would open again.
         let (body, indent) = (self.statements(&inner, 2), scope.indent());
         let unnamed = match declaration.starts_with('c') {

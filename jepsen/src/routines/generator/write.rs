@@ -158,10 +158,7 @@ impl Generator {
     fn merge(&mut self, target: &WriteTarget) -> String {
         self.uses("write: MERGE");
         let key = self.dice.range(1, 6);
-        let keys = match target.is_single {
-            true => format!("({key})"),
-            false => format!("({key}), ({}), ({})", key + 1, key + 2),
-        };
+        let mut is_single = target.is_single;
         let source = target.scope.with_integers(&["m.k"]);
         let matched = source.with_row("t");
         let mut actions = Vec::new();
@@ -177,6 +174,8 @@ impl Generator {
             ));
         }
         if actions.is_empty() || self.dice.chance(70) {
+            // SQL leaves open whether matched rows or the others come first.
+            is_single |= !actions.is_empty();
             let has_value = self.dice.chance(75);
             let row = self.new_row(target, &source, "m.k", has_value);
             let columns = columns(target, has_value);
@@ -185,6 +184,10 @@ impl Generator {
             ));
         }
         let actions: String = actions.iter().map(|action| removable(action)).collect();
+        let keys = match is_single {
+            true => format!("({key})"),
+            false => format!("({key}), ({}), ({})", key + 1, key + 2),
+        };
         let name = target.relation.name();
         format!("merge into {name} t using (values {keys}) m (k) on t.id = m.k{actions}")
     }
