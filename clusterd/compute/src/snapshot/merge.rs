@@ -18,6 +18,8 @@ use std::ops::Range;
 pub const CHECK_BYTES: usize = 32 << 10;
 /// What a row counts towards that besides its own bytes.
 const ROW_OVERHEAD_BYTES: usize = 128;
+/// Readers share the count of skipped rows, so they add to it only now and then.
+const SKIPPED_PER_NOTE: usize = 256;
 
 /// Consecutive values of a batch. It is not empty.
 pub struct Run<'a> {
@@ -126,7 +128,7 @@ impl<'a> Merge<'a> {
     ) -> Result<bool, SqlError> {
         let mut builder = RowBuilder::new(layout);
         let mut decoded: Option<PrefixedBytes<'_>> = None;
-        let mut unchecked_bytes = 0;
+        let (mut unchecked_bytes, mut skipped) = (0, 0);
         while let Some((head, count)) = self.next_row(ts) {
             let (key, value) = (
                 head.batch.keys.index(head.key),
@@ -139,6 +141,11 @@ impl<'a> Merge<'a> {
                 }
                 if !see(builder.row(value), multiplicity(count)?) {
                     return Ok(false);
+                }
+            } else {
+                skipped += 1;
+                if skipped == SKIPPED_PER_NOTE {
+                    head.batch.note_skipped(std::mem::take(&mut skipped));
                 }
             }
             unchecked_bytes += ROW_OVERHEAD_BYTES + key.as_bytes().len() + value.byte_len();

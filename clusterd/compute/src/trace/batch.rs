@@ -23,6 +23,7 @@ pub use merge::{Combiner, NewCombiner, SortedMerger};
 use repr::{Row, RowRef};
 pub use runs::RunMerger;
 pub use shared::RowBatch;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// An immutable, sorted list of updates.
 pub struct SortedBatch {
@@ -32,6 +33,8 @@ pub struct SortedBatch {
     pub vals: RowContainer,
     updates: Updates,
     description: Description<T>,
+    /// About how many values readers have passed over because their updates cancel out.
+    skipped: AtomicUsize,
 }
 
 /// A time and a difference.
@@ -272,7 +275,16 @@ impl SortedBatch {
             vals,
             updates,
             description,
+            skipped: AtomicUsize::new(0),
         }
+    }
+
+    pub fn note_skipped(&self, values: usize) {
+        self.skipped.fetch_add(values, Ordering::Relaxed);
+    }
+
+    pub fn skipped(&self) -> usize {
+        self.skipped.load(Ordering::Relaxed)
     }
 }
 

@@ -10,6 +10,9 @@
 //! merge can wait. Batches that end after the physical compaction frontier are not merged, because
 //! readers may still need to distinguish them.
 //!
+//! Deleted rows stay until their retractions meet them in a merge, and readers have to pass over them:
+//! each read of the first row of a queue would. Once that has cost as much as a merge, one is made.
+//!
 //! When the worker's budget asks for it, all batches that may be merged move to disk: see `disk`.
 
 mod disk;
@@ -313,6 +316,33 @@ impl RowSpine {
             }
             (oldest, updates) = (at, updates + layer.len());
         }
+        self.merge_layers(oldest, newest)
+    }
+
+    /// The newest of the layers whose merge would free their readers from enough deleted rows.
+    fn layers_to_purge(&self) -> Option<usize> {
+        let batches = self.layers.iter().flat_map(Layer::batches);
+        let batches = batches.filter_map(TraceBatch::in_memory);
+        let skipped: usize = batches.map(|batch| batch.skipped()).sum();
+        if skipped == 0 {
+            return None;
+        }
+        // Later updates would not cancel yet.
+        let is_past = |layer: &&Layer| PartialOrder::less_equal(layer.upper(), &self.logical);
+        let past = self.layers[..self.settled()].iter().take_while(is_past);
+        let layers = &self.layers[..past.count()];
+        let newest = layers.iter().rposition(|layer| layer.retractions() > 0)?;
+        let layers = &layers[..=newest];
+        let is_in_memory = |layer: &Layer| matches!(layer, Layer::Whole(TraceBatch::Memory(_)));
+        let pays = skipped >= layers.iter().map(Layer::len).sum();
+        (pays && layers.iter().all(is_in_memory) && self.disk.batches().next().is_none())
+            .then_some(newest)
+    }
+
+    /// Begins to merge these layers, of which the last has updates. Returns the layer of the merge.
+    fn merge_layers(&mut self, oldest: usize, newest: usize) -> usize {
+        let empty = self.layers[oldest..].iter().take_while(|of| of.is_empty());
+        let oldest = oldest + empty.count();
         let inputs = self.layers[oldest..=newest]
             .iter()
             .flat_map(Layer::batches)
@@ -395,6 +425,12 @@ impl TraceReader for RowSpine {
 
     fn set_logical_compaction(&mut self, frontier: AntichainRef<'_, T>) {
         self.logical = frontier.to_owned();
+        if self.job.is_none()
+            && let Some(newest) = self.layers_to_purge()
+        {
+            self.merge_layers(0, newest);
+            self.tidy(true);
+        }
     }
 
     fn get_logical_compaction(&mut self) -> AntichainRef<'_, T> {
