@@ -8,6 +8,9 @@ use super::{Exclude, FrameUnits, Operand, WindowExpr, WindowFunc, bucket, compar
 use crate::mir::ColumnOrder;
 use repr::{Datum, Row, RowArena, RowPacker, RowRef, SqlError, SqlState};
 
+/// To compute and copy so many bytes of a value counts as one step.
+const BYTES_PER_STEP: usize = 256;
+
 /// The rows of a partition in the order of the window, as [`super::compare_rows`] has it.
 pub trait Partition {
     /// How many there are, copies included.
@@ -192,11 +195,12 @@ impl Evaluation {
                 return Ok(false);
             }
         }
+        let before = out.byte_len();
         for (function, expr) in self.functions.iter_mut().zip(spec.functions) {
             function.append(expr, view, self.next, out)?;
         }
         self.next += 1;
-        *steps = steps.saturating_sub(1);
+        *steps = steps.saturating_sub(1 + (out.byte_len() - before) / BYTES_PER_STEP);
         Ok(true)
     }
 }
