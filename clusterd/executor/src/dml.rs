@@ -36,11 +36,10 @@ use repr::error::Result;
 use repr::{Datum, Diff, Feature, Row, SqlType, Timestamp};
 use session::adapter::read_point::ReadPoint;
 
-use session::statement::compiled::{CompiledDml, DmlKind, ValueParams};
+use session::statement::compiled::{CompiledDml, DmlKind, RANDOM_PARAMS};
 use session::statement::new_rows::{self, NewRows};
 use session::statement::output::{Output, RowSet, gather};
 use session::statement::params::Params;
-use session::statement::values::statement_time;
 
 use session::transaction::claims::ClaimTarget;
 use session::transaction::failure::Failure;
@@ -60,8 +59,8 @@ pub async fn dml(
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
-    let with_values = dml.value_params.map(|of| with_values(attempt, of, params));
-    let params = with_values.as_ref().unwrap_or(params);
+    let with_draws = dml.random_params.map(|at| with_draws(attempt, at, params));
+    let params = with_draws.as_ref().unwrap_or(params);
     let name = dml.kind.name();
     attempt.txn.current_mut().begin_writing();
     let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
@@ -322,19 +321,12 @@ fn in_written_order(
     Ok(rows.into_iter().map(|row| (row, 1)).collect())
 }
 
-fn with_values(attempt: &Attempt<'_>, lifted: ValueParams, params: &Params) -> Params {
-    let now = Datum::TimestampTz(lifted.fixed_now.unwrap_or_else(|| statement_time(attempt)));
-    let now = (now, SqlType::TimestampTz(None));
-    let draw = || {
-        (
-            Datum::Int64(attempt.adapter.host().rng.next_u64() as i64),
-            SqlType::Int64,
-        )
-    };
-    match lifted.draws {
-        true => params.with(lifted.index, &[now, draw(), draw()]),
-        false => params.with(lifted.index, &[now]),
-    }
+fn with_draws(attempt: &Attempt<'_>, index: usize, params: &Params) -> Params {
+    let draw = || Datum::Int64(attempt.adapter.host().rng.next_u64() as i64);
+    params.with(
+        index,
+        &[(); RANDOM_PARAMS].map(|()| (draw(), SqlType::Int64)),
+    )
 }
 
 /// Evaluates the defaults that have a new value for each row, such as `gen_random_uuid()`.

@@ -11,7 +11,7 @@ pub mod named;
 pub mod params;
 pub mod settings;
 
-use crate::transaction::snapshot::{barrier_point, planning_point};
+use crate::transaction::snapshot::{barrier_point, known_point, planning_point};
 use authorize::{AuthorizationPhase, check_cluster};
 use catalog::Catalog;
 use compile::{CompileOptions, compile};
@@ -25,6 +25,7 @@ use repr::error::Result;
 use repr::format::FormatCtx;
 use repr::{GlobalId, RelationDesc, ShardId, SqlError, SqlState, SqlType};
 use session::Attempt;
+use session::adapter::plan_cache::Key;
 use session::adapter::read_point::ReadPoint;
 use session::limits::statement_timeout;
 use session::registry::CancelHandle;
@@ -63,8 +64,8 @@ pub enum Sources {
 #[derive(Clone, Copy)]
 pub struct Preparer<'a> {
     attempt: &'a Attempt<'a>,
-    /// Whether expressions over settings become parameters.
-    lifts_settings: bool,
+    /// Whether expressions over settings and `now()` become parameters.
+    lifts_values: bool,
 }
 
 impl Preparer<'_> {
@@ -101,7 +102,7 @@ impl Preparer<'_> {
                 ));
             }
             // A plan for `Sources::Tables` runs only once.
-            let adds_params = self.lifts_settings && sources != Sources::Tables && !reads_clock;
+            let adds_params = self.lifts_values && sources != Sources::Tables && !reads_clock;
             let options = CompileOptions {
                 client_params: adds_params.then_some(param_types.len()),
                 ..self.options(sources)
@@ -359,7 +360,7 @@ fn plan_source(
 pub fn preparer<'a>(attempt: &'a Attempt<'_>) -> Preparer<'a> {
     Preparer {
         attempt,
-        lifts_settings: true,
+        lifts_values: true,
     }
 }
 
@@ -387,6 +388,9 @@ pub async fn prepare_text(
     {
         return Ok(prepared);
     }
+    if let Some(prepared) = shared_plan(attempt, sql, &declared).await? {
+        return Ok(prepared);
+    }
     let (mut parsed, _memory) = parse_held(attempt, sql)?;
     if parsed.len() > 1 {
         return Err(SqlError::new(
@@ -400,8 +404,49 @@ pub async fn prepare_text(
             let source = Source::new(parsed.statement, parsed.clauses, sql, declared);
             let prepared = prepare_statement(attempt, source, true).await?;
             attempt.controls_mut().keep(&parsed.text, &prepared);
+            share_plan(attempt, &prepared);
             Ok(prepared)
         }
+    }
+}
+
+/// The plan that a session has made for the same Parse message, if it is current.
+async fn shared_plan(
+    attempt: &mut Attempt<'_>,
+    sql: &str,
+    declared: &[Option<SqlType>],
+) -> Result<Option<Arc<Prepared>>> {
+    let known = known_point(attempt.adapter, attempt.txn);
+    let (catalog, has_failed) = (known.state.catalog(), attempt.txn.status().has_failed());
+    let key = Key::of_parse(sql, declared, attempt.context.plan_key(catalog));
+    let prepared = key.and_then(|key| attempt.adapter.plans().get(&key));
+    let Some(prepared) = prepared.filter(|of| of.catalog_version == catalog.version && !has_failed)
+    else {
+        return Ok(None);
+    };
+    drop(known);
+    let point = planning_point(attempt, &prepared.source.statement).await?;
+    attempt.context.check_temporary_schema(&point.state)?;
+    Ok(preparer(attempt)
+        .is_current(&prepared, &point)
+        .then_some(prepared))
+}
+
+fn share_plan(attempt: &Attempt<'_>, prepared: &Arc<Prepared>) {
+    let known = known_point(attempt.adapter, attempt.txn);
+    let (catalog, source) = (known.state.catalog(), &prepared.source);
+    // A large plan counts towards the memory of its session.
+    if prepared.compiled.plan().is_none()
+        && prepared.memory.is_none()
+        && !prepared.reads_catalog
+        && prepared.catalog_version == catalog.version
+        && let Some(key) = Key::of_parse(
+            &source.text,
+            &source.declared,
+            attempt.context.plan_key(catalog),
+        )
+    {
+        attempt.adapter.plans().put(key, Arc::clone(prepared));
     }
 }
 

@@ -217,7 +217,7 @@ fn one_by_one(txn: &Transaction, select: &CompiledSelect, point: &ReadPoint) -> 
         unoptimized: _,
         effects,
         desc: _,
-        setting_params: _,
+        session_params: _,
     } = select
     else {
         return None;

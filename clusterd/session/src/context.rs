@@ -3,7 +3,7 @@
 mod catalog_reads;
 
 use crate::settings::Settings;
-use crate::statement::setting_params::SettingParamCache;
+use crate::statement::session_params::SessionParamCache;
 use catalog::Catalog;
 use catalog::session::Session;
 use optimizer::optimize::Execution;
@@ -41,7 +41,7 @@ pub struct Context {
     acts_as: Option<(String, RoleId)>,
     /// The schema of the session's temporary objects, and when its creation was committed.
     temporary_schema: Option<(SchemaId, Timestamp)>,
-    setting_params: SettingParamCache,
+    session_params: SessionParamCache,
     catalog_reads: Arc<CatalogReads>,
 }
 
@@ -66,7 +66,7 @@ impl Context {
             derived_at: None,
             acts_as: None,
             temporary_schema: None,
-            setting_params: SettingParamCache::default(),
+            session_params: SessionParamCache::default(),
             catalog_reads: Arc::default(),
         };
         context.derive();
@@ -138,8 +138,8 @@ impl Context {
         self.settings.known("session_authorization")
     }
 
-    pub fn setting_params(&self) -> &SettingParamCache {
-        &self.setting_params
+    pub fn session_params(&self) -> &SessionParamCache {
+        &self.session_params
     }
 
     /// How ENV knows the session.

@@ -14,7 +14,7 @@ pub mod portal;
 pub mod prepared;
 pub mod repeatability;
 pub mod scan;
-pub mod setting_params;
+pub mod session_params;
 pub mod subscription;
 pub mod values;
 pub mod values_row;

@@ -28,10 +28,10 @@ use session::registry::CancelHandle;
 use session::statement::compiled::CompiledCheck;
 use session::statement::compiled::{
     Compiled, CompiledConflict, CompiledDml, CompiledPart, CompiledRecursion, CompiledSelect,
-    CompiledWith, DmlKind, UpdatedRows, ValueParams,
+    CompiledWith, DmlKind, UpdatedRows,
 };
 use session::statement::cost::has_costly_constants;
-use session::statement::setting_params::SettingParams;
+use session::statement::session_params::{Lifted, NOW, SessionParams};
 use session::statement::values::StatementValues;
 use session::statement::values_row::ValuesRow;
 use std::cell::{Cell, RefCell};
@@ -48,8 +48,8 @@ pub struct CompileOptions {
     pub execution: Execution,
     pub inline_materialized: bool,
     pub transient: GlobalId,
-    /// The number of the client's parameters, if the plan may have further ones: `now()` in a
-    /// write, and expressions over settings. `None`: these values are constants in the plan.
+    /// The number of the client's parameters, if the plan may have further ones: the random numbers of
+    /// a write, and expressions over settings and `now()`. `None`: these values are constants in the plan.
     pub client_params: Option<usize>,
 }
 
@@ -58,7 +58,7 @@ pub struct CompileOptions {
 pub struct ViewDefinitions<'a> {
     /// The values of the statement that reads the views. Dataflows that are maintained need none.
     values: Option<&'a StatementValues<'a>>,
-    setting_params: Option<&'a RefCell<SettingParams>>,
+    session_params: Option<&'a RefCell<SessionParams>>,
     /// The role for which policies apply to the inputs of views.
     current_user: Option<&'a str>,
     /// Whether one of the values is valid only for this statement.
@@ -72,7 +72,7 @@ impl<'a> ViewDefinitions<'a> {
         ViewDefinitions {
             values: Some(values),
             current_user: Some(values.view.current_user),
-            setting_params: None,
+            session_params: None,
             any_time,
             volatile: Cell::new(false),
         }
@@ -104,8 +104,8 @@ impl<'a> ViewDefinitions<'a> {
     ) -> Result<Arc<Mir>, SqlError> {
         let mut mir =
             planner::statement::plan_ordered_query(catalog, id, sql, self.any_time, current_user)?;
-        if let Some(params) = self.setting_params {
-            params.borrow_mut().lift(&mut mir);
+        if let Some(params) = self.session_params {
+            params.borrow_mut().lift(&mut mir, Lifted::Settings);
         }
         if let Some(values) = self.values {
             self.volatile
@@ -144,6 +144,9 @@ impl Definitions for ViewDefinitions<'_> {
     }
 
     fn now(&self) -> Option<ScalarExpr> {
+        if let Some(params) = self.session_params {
+            return Some(params.borrow_mut().param_for(&NOW));
+        }
         let now = self.values?.literal(&Unmaterializable::Now);
         self.volatile.set(true);
         Some(now)
@@ -171,70 +174,55 @@ pub fn compile(
         skipped,
         ..Compiler::new(values, options)
     };
-    let lifted = options
-        .client_params
-        .and_then(|index| lift_values(&mut plan, index));
+    let random_params = (options.client_params).filter(|index| lift_draws(&mut plan, *index));
     let mut compiled = compiler.compile(plan)?;
-    if let (Some(lifted), Compiled::Dml(dml)) = (lifted, &mut compiled) {
-        let fixed_now = compiler.volatile.then_some(values.now);
-        Arc::get_mut(dml).expect("it is new").value_params = Some(ValueParams {
-            fixed_now,
-            ..lifted
-        });
+    if let Compiled::Dml(dml) = &mut compiled {
+        Arc::get_mut(dml).expect("it is new").random_params = random_params;
     }
-    let params = compiler.setting_params.map(RefCell::into_inner);
+    let mut params = compiler.session_params.map(RefCell::into_inner);
+    if let Some(params) = params.as_mut().filter(|_| compiler.volatile) {
+        params.fix_now(values.now);
+    }
     let params = params.filter(|params| !params.is_empty()).map(Arc::new);
     match &mut compiled {
         Compiled::Select(select) => {
-            Arc::get_mut(select).expect("it is new").setting_params = params
+            Arc::get_mut(select).expect("it is new").session_params = params
         }
-        Compiled::Dml(dml) => Arc::get_mut(dml).expect("it is new").setting_params = params,
-        Compiled::With(with) => Arc::get_mut(with).expect("it is new").setting_params = params,
+        Compiled::Dml(dml) => Arc::get_mut(dml).expect("it is new").session_params = params,
+        Compiled::With(with) => Arc::get_mut(with).expect("it is new").session_params = params,
         Compiled::Plan(_) => {}
     }
     Ok((compiled, compiler.volatile))
 }
 
-/// Replaces `now()` in the values that an INSERT or UPDATE writes, and its random numbers, by parameters from
-/// `index` on. In conditions `now()` stays a constant, which is not computed for each row.
-fn lift_values(plan: &mut Plan, index: usize) -> Option<ValueParams> {
+/// Replaces the random numbers of an INSERT or UPDATE by parameters from `index` on. Returns whether it
+/// has any.
+fn lift_draws(plan: &mut Plan, index: usize) -> bool {
     let rows = match plan {
         Plan::Write(WritePlan::Insert(insert)) => &mut insert.rows,
         Plan::Write(WritePlan::Update(update)) => &mut update.rows,
-        _ => return None,
+        _ => return false,
     };
-    let (mut has_now, mut draws) = (false, false);
-    rows.visit_mut_post(&mut |node| {
-        let is_map = matches!(node, Mir::Map { .. });
-        let mut lift = |e: &mut ScalarExpr| match e {
-            ScalarExpr::Unmaterializable(Unmaterializable::Now) if is_map => {
-                *e = ScalarExpr::Param(index, SqlType::TimestampTz(None));
-                has_now = true;
-            }
+    let mut draws = false;
+    let mut lift = |e: &mut ScalarExpr| {
+        if let ScalarExpr::Call { args, .. } = e
+            && let Some(&ScalarExpr::Unmaterializable(Unmaterializable::Random { call })) =
+                args.first()
+        {
+            let param = index + usize::from(call & SECOND_DRAW != 0);
+            args[0] = ScalarExpr::Param(param, SqlType::Int64);
             // The number of the call joins the values from which `random_of` computes.
-            ScalarExpr::Call { args, .. }
-                if let Some(&ScalarExpr::Unmaterializable(Unmaterializable::Random { call })) =
-                    args.first() =>
-            {
-                args[0] = ScalarExpr::Param(
-                    index + 1 + usize::from(call & SECOND_DRAW != 0),
-                    SqlType::Int64,
-                );
-                args.push(ScalarExpr::literal(
-                    Datum::Int64(call.into()),
-                    SqlType::Int64,
-                ));
-                draws = true;
-            }
-            _ => {}
-        };
+            args.push(ScalarExpr::literal(
+                Datum::Int64(call.into()),
+                SqlType::Int64,
+            ));
+            draws = true;
+        }
+    };
+    rows.visit_mut_post(&mut |node| {
         planner::mir::visit_scalars_mut(node, &mut |root| root.visit_mut_post(&mut lift));
     });
-    (has_now || draws).then_some(ValueParams {
-        index,
-        fixed_now: None,
-        draws,
-    })
+    draws
 }
 
 /// Compiles a query into a temporary dataflow.
@@ -263,7 +251,7 @@ struct Compiler<'a> {
     /// The statement has AS OF.
     any_time: bool,
     volatile: bool,
-    setting_params: Option<RefCell<SettingParams>>,
+    session_params: Option<RefCell<SessionParams>>,
 }
 
 impl<'a> Compiler<'a> {
@@ -274,9 +262,9 @@ impl<'a> Compiler<'a> {
             skipped: BTreeSet::new(),
             any_time: false,
             volatile: false,
-            setting_params: options
+            session_params: options
                 .client_params
-                .map(|count| RefCell::new(SettingParams::after(count))),
+                .map(|count| RefCell::new(SessionParams::after(count))),
         }
     }
 
@@ -314,7 +302,7 @@ impl<'a> Compiler<'a> {
                     unoptimized,
                     effects: select.effects,
                     desc: Arc::new(select.desc),
-                    setting_params: None,
+                    session_params: None,
                 }))
             }
             Plan::Write(WritePlan::Insert(mut p)) => {
@@ -472,8 +460,8 @@ impl<'a> Compiler<'a> {
             links: false,
             finds_locked: false,
             reads_time,
-            value_params: None,
-            setting_params: None,
+            random_params: None,
+            session_params: None,
         })
     }
 
@@ -568,14 +556,14 @@ impl<'a> Compiler<'a> {
         finishing: Finishing,
         rows_max: Option<ScalarExpr>,
     ) -> Result<SelectExec> {
-        if let Some(params) = &mut self.setting_params {
-            params.get_mut().lift(&mut mir);
+        if let Some(params) = &mut self.session_params {
+            params.get_mut().lift(&mut mir, Lifted::SettingsAndNow);
         }
         self.volatile |= self.values.put_into(&mut mir);
         let view = self.values.view;
         let cluster = view.cluster(None).map(|c| c.id);
         let definitions = ViewDefinitions {
-            setting_params: self.setting_params.as_ref(),
+            session_params: self.session_params.as_ref(),
             ..ViewDefinitions::of(self.values, self.any_time)
         };
         let mut oracle = CatalogOracle::new(view.catalog, &definitions);

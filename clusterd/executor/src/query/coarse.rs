@@ -58,7 +58,7 @@ impl<'a> CoarseQuery<'a> {
         } else {
             // The conditions on a view of one table already pass to that table.
             let statement = statement.filter(|statement| {
-                exec.shards.len() > 1 && statement.compiled.setting_params().is_none()
+                exec.shards.len() > 1 && statement.compiled.session_params().is_none()
             });
             Repetition::OnTables(Arc::clone(statement?))
         };

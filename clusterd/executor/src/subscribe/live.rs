@@ -26,7 +26,7 @@ use session::adapter::read_point::ReadPoint;
 use session::adapter::subscriptions::{Digest, Step, digest};
 use session::rights::{self, Admission};
 use session::statement::prepared::Source;
-use session::statement::setting_params::SettingParams;
+use session::statement::session_params::{Lifted, SessionParams};
 use session::statement::values::{StatementValues, with_values};
 use session::weak_map::WeakMap;
 use session::{Attempt, limits};
@@ -48,7 +48,7 @@ pub struct LivePlan {
     pub order_by: Vec<ColumnOrder>,
     shared: Arc<SharedPlan>,
     param_types: Vec<SqlType>,
-    setting_params: Option<Arc<SettingParams>>,
+    session_params: Option<Arc<SessionParams>>,
     admission: Mutex<Admission>,
     /// The plan contains a value such as `now()`, so no other subscription may use it.
     is_volatile: bool,
@@ -119,7 +119,7 @@ impl LivePlans {
         let given = limits::statement_limits(attempt)
             .compute(|| decode_params(attempt, &plan.param_types, &[], values))?;
         let given = named_params(attempt.context, attempt.txn, &given, point)?;
-        let params = match complete_params(attempt, plan.setting_params.as_ref(), &given) {
+        let params = match complete_params(attempt, plan.session_params.as_ref(), &given) {
             Some(all) => all.to_vec(),
             None => {
                 plan = Arc::new(LivePlan::new(attempt, text, point, false)?);
@@ -148,12 +148,12 @@ impl LivePlan {
         Interruption::Failed(self.admission.lock().policies().redact(error))
     }
 
-    /// `lifts_settings`: expressions over settings become parameters instead of constants.
+    /// `lifts_values`: expressions over settings become parameters instead of constants.
     fn new(
         attempt: &Attempt<'_>,
         text: &Arc<str>,
         point: &ReadPoint,
-        lifts_settings: bool,
+        lifts_values: bool,
     ) -> Result<LivePlan> {
         let _running = attempt.cancel.running(limits::statement_timeout(attempt));
         let (prepared, mut is_volatile) =
@@ -161,14 +161,14 @@ impl LivePlan {
         let Some(Plan::Query(QueryPlan::Subscribe(plan))) = prepared.compiled.plan() else {
             return Err(not_a_query());
         };
-        let (catalog, mut setting_params) = (
+        let (catalog, mut session_params) = (
             point.state.catalog(),
-            SettingParams::after(prepared.param_types.len()),
+            SessionParams::after(prepared.param_types.len()),
         );
         let optimize = |values: &StatementValues<'_>| {
             let definition = Definition::new(plan, catalog, values, |query| {
-                if lifts_settings {
-                    setting_params.lift(query);
+                if lifts_values {
+                    session_params.lift(query, Lifted::Settings);
                 }
                 is_volatile |= values.put_into_subscription(query);
             })?;
@@ -199,7 +199,7 @@ impl LivePlan {
             order_by: plan.order_by.clone(),
             shared: Arc::new(shared),
             param_types: prepared.param_types.clone(),
-            setting_params: (!setting_params.is_empty()).then(|| Arc::new(setting_params)),
+            session_params: (!session_params.is_empty()).then(|| Arc::new(session_params)),
             admission: rights::admission(
                 attempt.context,
                 attempt.txn,

@@ -471,7 +471,7 @@ async fn step_again(
             let Compiled::Select(select) = &again.compiled else {
                 return Ok(false);
             };
-            let Some(params) = &complete_params(attempt, select.setting_params.as_ref(), params)
+            let Some(params) = &complete_params(attempt, select.session_params.as_ref(), params)
             else {
                 return Ok(false);
             };
@@ -482,7 +482,7 @@ async fn step_again(
             let Compiled::Select(select) = &again.compiled else {
                 return Ok(false);
             };
-            let Some(params) = &complete_params(attempt, select.setting_params.as_ref(), params)
+            let Some(params) = &complete_params(attempt, select.session_params.as_ref(), params)
             else {
                 return Ok(false);
             };

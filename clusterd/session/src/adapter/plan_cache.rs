@@ -1,10 +1,12 @@
-//! The plan cache for the simple query protocol: statements that differ only in literals share a
-//! plan.
+//! The plans that the sessions of a node share. In the extended protocol, statements with the same text
+//! and parameter types have one plan: many drivers parse a statement anew for each execution. In the
+//! simple protocol, so do statements that differ only in literals.
 //!
 //! Literals are replaced by typed parameters where this cannot change the meaning of the statement:
 //! after a comparison operator, LIKE, `@>`, `&&`, `?` or BETWEEN, in the lists, rows and arrays that
-//! are compared, in the tuples of `INSERT ... VALUES`, and where UPDATE adds or subtracts them. All
-//! others remain part of the key. Statements with comments, parameters or other forms of strings are
+//! are compared, in the tuples of `INSERT ... VALUES`, and where UPDATE adds or subtracts them. A string
+//! may have a cast there, and a number may begin a sum of numbers. All others remain part of the key.
+//! Statements with comments, parameters or other forms of strings are
 //! not cached.
 
 use crate::statement::prepared::Prepared;
@@ -24,6 +26,18 @@ const PLAN_BYTES_MAX: usize = 16 << 10;
 const LITERALS_MAX: usize = 256;
 /// A longer list keeps its literals: the planner turns only constants into a set.
 const LIST_LITERALS_MAX: usize = 64;
+
+/// The types to which drivers cast their strings. Their values name no objects of the catalog.
+const CAST_TYPES: [&str; 8] = [
+    "date",
+    "inet",
+    "interval",
+    "jsonb",
+    "numeric",
+    "timestamp",
+    "timestamptz",
+    "uuid",
+];
 
 /// A statement with its literals replaced by parameters.
 #[derive(Debug, PartialEq)]
@@ -66,7 +80,7 @@ impl ParameterizedSql<'_> {
     pub fn key(&self, context: u64) -> Key {
         Key {
             text: self.text.clone(),
-            classes: self.literals.iter().map(Literal::class).collect(),
+            params: KeyParams::Literals(self.literals.iter().map(Literal::class).collect()),
             context,
         }
     }
@@ -75,9 +89,27 @@ impl ParameterizedSql<'_> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Key {
     text: String,
-    classes: String,
+    params: KeyParams,
     /// Hash of the session's names and settings that affect planning.
     context: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum KeyParams {
+    /// The class of each literal that was replaced.
+    Literals(String),
+    Declared(Vec<Option<SqlType>>),
+}
+
+impl Key {
+    /// The key of a Parse message, unless its text is too long.
+    pub fn of_parse(sql: &str, declared: &[Option<SqlType>], context: u64) -> Option<Key> {
+        (sql.len() <= TEXT_BYTES_MAX).then(|| Key {
+            text: sql.to_owned(),
+            params: KeyParams::Declared(declared.to_vec()),
+            context,
+        })
+    }
 }
 
 /// Plans that all sessions of a node share. A cached plan must still be validated against the
@@ -207,7 +239,24 @@ impl ListPosition {
 }
 
 fn is_in_list(token: &Token<'_>) -> bool {
-    matches!(token.kind, Kind::Number | Kind::String) || token.is(",")
+    matches!(token.kind, Kind::Number | Kind::String) || token.is_any(&[",", "+", "-"])
+}
+
+/// The token behind a literal and what makes one constant with it: the cast of a string, or the numbers
+/// that are added to a number. `sql` begins behind the literal.
+fn after_constant<'a>(literal: &Token<'_>, sql: &'a str) -> Token<'a> {
+    let mut tokens = Tokens::new(sql);
+    let mut next = || tokens.next().unwrap_or(Token::NONE);
+    loop {
+        let token = next();
+        let continues = match literal.kind {
+            Kind::Number => token.is_any(&["+", "-"]) && next().kind == Kind::Number,
+            _ => token.is(":") && next().is(":") && next().is_any(&CAST_TYPES),
+        };
+        if !continues {
+            return token;
+        }
+    }
 }
 
 /// `sql` begins at the opening bracket.
@@ -247,6 +296,10 @@ impl<'a> Lifter<'a> {
         };
         let compared = is_comparison(previous)
             || current.kind == Kind::String && previous.is_any(&["like", "@>", "&&", "?"]);
+        let next = &match next.is_any(&[":", "+", "-"]) {
+            true => after_constant(current, &self.sql[current.end()..]),
+            false => *next,
+        };
         // A word after the literal must not change its meaning, as in `5 second` or `'x' collate`.
         let ends = matches!(next.text, "" | ";" | ")" | ",") || is_clause_word(next.text);
         let is_between = |open, close| previous.is_any(&[open, ","]) && next.is_any(&[close, ","]);
@@ -345,6 +398,17 @@ mod tests {
     }
 
     #[test]
+    fn casts_and_sums_of_literals_are_lifted() {
+        assert_eq!(
+            lifted(
+                "select from t where d < '2020-01-01'::date and k in (7, 7 + 1, 5) and n = 3 - 1"
+            )
+            .0,
+            "select from t where d < $1::date and k in ($2, $3 + 1, $4) and n = $5 - 1"
+        );
+    }
+
+    #[test]
     fn compared_lists_rows_and_arrays_are_lifted() {
         assert_eq!(
             lifted("select f(1, 2) where k in (3, 4) and (a, b) > (5, 'x') and c && array[6] and j ? 'y'").0,
@@ -360,7 +424,8 @@ mod tests {
             "select 1",
             "select x from t order by 1 limit 5",
             "select date '2020-01-01'",
-            "select x from t where d < '2020-01-01'::date",
+            "select x from t where d < '2020-01-01'::timestamp with time zone",
+            "select x from t where c = 't'::regclass",
             "select x from t where s = E'a'",
             "select x from t where s = 'it''s'",
             "select x from t where k = 1.5",
@@ -372,7 +437,7 @@ mod tests {
             "select x from t where k in (select 1, 2)",
             "select x from t where a && array['1', '2']::int[]",
             "insert into t select 5, 'a'",
-            "select x from t where k = 5 + 1",
+            "select x from t where k = 5 + x",
         ] {
             match lift(sql) {
                 Some(l) => assert_eq!((l.text.as_str(), l.literals.len()), (sql, 0)),

@@ -1,6 +1,6 @@
 //! Optimized plans with parameters, which can be executed repeatedly.
 
-use super::setting_params::SettingParams;
+use super::session_params::SessionParams;
 use crate::statement::cost::{SMALL_ROWS, is_small};
 use crate::statement::values_row::ValuesRow;
 use optimizer::optimize::{SelectExec, SelectPath, calls_routine, looks_into_catalog};
@@ -16,7 +16,7 @@ use planner::routine::trigger::TableTriggers;
 use planner::statement::CHECKED_ROWS;
 use planner::statement::{PAIRS, RandomDefault, RowRules, RowSteps, SequenceCalls, WRITTEN_ROWS};
 use repr::SqlError;
-use repr::{GlobalId, PgTimestamp, RelationDesc};
+use repr::{GlobalId, RelationDesc};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -39,8 +39,8 @@ pub struct CompiledWith {
     pub after: Vec<CompiledPart>,
     /// The tables to which it writes.
     pub tables: Vec<GlobalId>,
-    /// See [`Compiled::setting_params`].
-    pub setting_params: Option<Arc<SettingParams>>,
+    /// See [`Compiled::session_params`].
+    pub session_params: Option<Arc<SessionParams>>,
 }
 
 /// A data-modifying WITH query, or one that locks rows.
@@ -80,7 +80,7 @@ impl CompiledWith {
             main,
             after,
             tables: vec![],
-            setting_params: None,
+            session_params: None,
         };
         let tables = with.parts().flat_map(|part| match part {
             Compiled::Dml(dml) => std::slice::from_ref(&dml.table),
@@ -123,8 +123,8 @@ pub struct CompiledSelect {
     pub unoptimized: Option<Box<SelectPlan>>,
     pub effects: Vec<Effect>,
     pub desc: Arc<RelationDesc>,
-    /// See [`Compiled::setting_params`].
-    pub setting_params: Option<Arc<SettingParams>>,
+    /// See [`Compiled::session_params`].
+    pub session_params: Option<Arc<SessionParams>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -165,25 +165,14 @@ pub struct CompiledDml {
     pub finds_locked: bool,
     /// Whether its rows depend on `mz_now()`.
     pub reads_time: bool,
-    /// If `exec` takes `now()` as a parameter, so that later statements can use the plan, too.
-    pub value_params: Option<ValueParams>,
-    /// See [`Compiled::setting_params`].
-    pub setting_params: Option<Arc<SettingParams>>,
+    /// The first of the [`RANDOM_PARAMS`], if `exec` takes them. They follow those of the client.
+    pub random_params: Option<usize>,
+    /// See [`Compiled::session_params`].
+    pub session_params: Option<Arc<SessionParams>>,
 }
 
-/// The parameters that keep a write's plan reusable: `now()`, and two random numbers.
-#[derive(Clone, Copy, Debug)]
-pub struct ValueParams {
-    /// The first one, which follows the parameters of the client.
-    pub index: usize,
-    /// The time that other parts of the plan have as a constant, if they do.
-    pub fixed_now: Option<PgTimestamp>,
-    pub draws: bool,
-}
-
-impl ValueParams {
-    pub const COUNT: usize = 3;
-}
+/// The number of parameters that keep the plan of a write with random values reusable.
+pub const RANDOM_PARAMS: usize = 2;
 
 /// See [`planner::plans::PolicyCheck`].
 #[derive(Debug)]
@@ -305,12 +294,13 @@ impl Compiled {
         }
     }
 
-    /// The parameters that come from settings. Only a whole statement has them, for all its parts.
-    pub fn setting_params(&self) -> Option<&Arc<SettingParams>> {
+    /// The parameters that come from settings and from `now()`. Only a whole statement has them, for
+    /// all its parts.
+    pub fn session_params(&self) -> Option<&Arc<SessionParams>> {
         match self {
-            Compiled::Select(select) => select.setting_params.as_ref(),
-            Compiled::Dml(dml) => dml.setting_params.as_ref(),
-            Compiled::With(with) => with.setting_params.as_ref(),
+            Compiled::Select(select) => select.session_params.as_ref(),
+            Compiled::Dml(dml) => dml.session_params.as_ref(),
+            Compiled::With(with) => with.session_params.as_ref(),
             Compiled::Plan(_) => None,
         }
     }

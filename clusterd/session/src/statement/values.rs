@@ -1,7 +1,7 @@
 //! The values of functions that are constant within a statement, such as `now()` and
 //! `current_user`.
 
-use super::setting_params::{fold_settings, reads_settings};
+use super::session_params::{fold_settings, reads_settings};
 use crate::Attempt;
 use crate::context::CatalogReads;
 use crate::numbers::{CURRENT, SessionNumbers};

@@ -1,22 +1,24 @@
-//! Expressions over settings as parameters, so that sessions with different settings share a plan.
+//! Expressions over settings and `now()` as parameters, so that all sessions share a plan at all times.
 //!
-//! Each largest expression that reads a setting, and neither a column nor a parameter of the
+//! Each largest expression that reads a setting or `now()`, and neither a column nor a parameter of the
 //! client, becomes a parameter:
 //!
 //! ```text
 //! owner = (current_setting('request.jwt.claims')::jsonb ->> 'sub')::uuid     ->     owner = $2
+//! at > now() - interval '1 day'                                              ->     at > $3
 //! ```
 //!
-//! These parameters follow the client's and the one that [`Params::with`] sets. They are evaluated
+//! These parameters follow the client's and those that [`Params::with`] sets. They are evaluated
 //! before each execution. A parameter cannot stand for an error, and the plan might never have
-//! evaluated the expression. So if one fails, the statement is compiled again with its settings as
+//! evaluated the expression. So if one fails, the statement is compiled again with these values as
 //! constants.
 
 use super::cost::is_cheap;
 use super::params::Params;
 use plan::scalar::{EvalCtx, Unmaterializable};
 use plan::{KnownFunc, Mir, ScalarExpr};
-use repr::{Datum, FormatCtx, Row, RowArena, SqlError, SqlType};
+use repr::{Datum, FormatCtx, PgTimestamp, Row, RowArena, SqlError, SqlType};
+use std::cell::LazyCell;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -25,23 +27,41 @@ const CACHED_PLANS_MAX: usize = 16;
 /// Larger values are not kept, because the cache does not count towards the session's memory.
 const CACHED_BYTES_MAX: usize = 1024;
 
+pub const NOW: ScalarExpr = ScalarExpr::Unmaterializable(Unmaterializable::Now);
+
 type Values = Vec<(Row, SqlType)>;
 
-/// The parameters of a plan that come from settings.
+/// The parameters of a plan that come from settings and from `now()`.
 #[derive(Debug)]
-pub struct SettingParams {
+pub struct SessionParams {
     /// The index of the first one.
     first: usize,
     exprs: Vec<ScalarExpr>,
+    /// The time that other parts of the plan have as a constant, if they do.
+    fixed_now: Option<PgTimestamp>,
 }
 
-impl SettingParams {
+/// The values that may become parameters.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Lifted {
+    /// For a plan in which `now()` may be the logical time.
+    Settings,
+    SettingsAndNow,
+}
+
+impl SessionParams {
     /// For a statement with this number of parameters.
-    pub fn after(client_params: usize) -> SettingParams {
-        SettingParams {
-            first: client_params + super::compiled::ValueParams::COUNT,
+    pub fn after(client_params: usize) -> SessionParams {
+        SessionParams {
+            first: client_params + super::compiled::RANDOM_PARAMS,
             exprs: vec![],
+            fixed_now: None,
         }
+    }
+
+    /// For a plan that has this time as a constant, too.
+    pub fn fix_now(&mut self, now: PgTimestamp) {
+        self.fixed_now = Some(now);
     }
 
     pub fn is_empty(&self) -> bool {
@@ -53,37 +73,60 @@ impl SettingParams {
         self.exprs.iter().all(is_cheap)
     }
 
-    /// Replaces the expressions over settings in a plan by parameters.
-    pub fn lift(&mut self, mir: &mut Mir) {
+    /// Replaces the expressions over these values in a plan by parameters.
+    pub fn lift(&mut self, mir: &mut Mir, lifted: Lifted) {
         mir.visit_mut_post(&mut |node| {
             planner::mir::visit_scalars_mut(node, &mut |root| {
-                visit_closed(root, &mut |expr| self.replace(expr))
+                visit_closed(root, lifted, &mut |expr| *expr = self.param_for(expr))
             });
         });
     }
 
-    fn replace(&mut self, expr: &mut ScalarExpr) {
-        let index = self
-            .exprs
-            .iter()
-            .position(|known| known == expr)
-            .unwrap_or_else(|| {
-                self.exprs.push(expr.clone());
-                self.exprs.len() - 1
-            });
-        *expr = ScalarExpr::Param(self.first + index, expr.typ(&[]).ty);
+    /// The parameter that has the value of an expression.
+    pub fn param_for(&mut self, expr: &ScalarExpr) -> ScalarExpr {
+        let known = self.exprs.iter().position(|known| known == expr);
+        let index = known.unwrap_or_else(|| {
+            self.exprs.push(expr.clone());
+            self.exprs.len() - 1
+        });
+        ScalarExpr::Param(self.first + index, expr.typ(&[]).ty)
     }
 
-    /// The values for these settings; `None` if an expression fails.
+    /// The values for these settings, with NULL for those that need the time. `None` if an expression
+    /// fails.
     pub fn evaluate(&self, settings: &dyn planner::Settings, format: FormatCtx) -> Option<Values> {
         // The values are cached, so a cast of `'now'` must fail here.
         let ctx = EvalCtx::new(FormatCtx {
             now: None,
             ..format
         });
-        let value =
-            |expr: &ScalarExpr| Some((evaluate(expr, settings, &ctx).ok()?, expr.typ(&[]).ty));
+        let value = |expr: &ScalarExpr| {
+            let value = match reads_now(expr) {
+                true => Row::pack_slice(&[Datum::Null]),
+                false => evaluate(expr, settings, &ctx).ok()?,
+            };
+            Some((value, expr.typ(&[]).ty))
+        };
         self.exprs.iter().map(value).collect()
+    }
+
+    /// Sets the parameters that need the time. `None` if an expression fails.
+    pub fn set_times(
+        &self,
+        params: &mut Params,
+        settings: &dyn planner::Settings,
+        format: FormatCtx,
+        now: impl FnOnce() -> PgTimestamp,
+    ) -> Option<()> {
+        let ctx = LazyCell::new(|| {
+            let now = Some(self.fixed_now.unwrap_or_else(now));
+            EvalCtx::new(FormatCtx { now, ..format })
+        });
+        let own = params.values[self.first..].iter_mut().zip(&self.exprs);
+        for ((value, _), expr) in own.filter(|(_, expr)| reads_now(expr)) {
+            *value = evaluate(expr, settings, &ctx).ok()?;
+        }
+        Some(())
     }
 
     fn append(&self, client: &Params, values: &Values) -> Params {
@@ -105,20 +148,20 @@ impl SettingParams {
 /// The values that a session has computed last. Parsing a token's claims for each statement would
 /// cost as much as a lookup.
 #[derive(Default)]
-pub struct SettingParamCache(Mutex<VecDeque<CachedValues>>);
+pub struct SessionParamCache(Mutex<VecDeque<CachedValues>>);
 
 struct CachedValues {
-    of: Arc<SettingParams>,
+    of: Arc<SessionParams>,
     generation: u64,
     values: Values,
 }
 
-impl SettingParamCache {
+impl SessionParamCache {
     /// The client's parameters, followed by those of `of`. Calls `evaluate` unless their values are
     /// known for this generation of the settings.
     pub fn complete(
         &self,
-        of: &Arc<SettingParams>,
+        of: &Arc<SessionParams>,
         generation: u64,
         client: &Params,
         evaluate: impl FnOnce() -> Option<Values>,
@@ -168,7 +211,7 @@ pub(super) fn fold_settings(
     }
     planner::mir::visit_scalars_mut(mir, &mut |root| {
         let mut has_failed = false;
-        visit_closed(root, &mut |expr| {
+        visit_closed(root, Lifted::Settings, &mut |expr| {
             let value = block_in_place_unless_cheap(expr, || evaluate(expr, settings, ctx));
             has_failed |= value.is_err();
             *expr = ScalarExpr::Literal(value, expr.typ(&[]));
@@ -196,7 +239,7 @@ pub(super) fn fold_settings(
 pub(super) fn reads_settings(mir: &Mir) -> bool {
     let mut found = false;
     mir.visit(&mut |node| {
-        planner::mir::visit_scalars(node, &mut |root| found |= has_setting(root))
+        planner::mir::visit_scalars(node, &mut |root| found |= has_value(root, Lifted::Settings))
     });
     found
 }
@@ -222,28 +265,40 @@ fn evaluate(
                 value.as_deref().map_or(Datum::Null, Datum::String),
                 SqlType::Text,
             );
+        } else if let Some(now) = ctx.format.now.filter(|_| *part == NOW) {
+            *part = ScalarExpr::literal(Datum::TimestampTz(now), SqlType::TimestampTz(None));
         }
     });
     let datum = plan::guarded(|| bound.eval(ctx, &[], &arena))?;
     Ok(Row::pack_slice(&[datum]))
 }
 
-/// Visits the largest parts of an expression that read settings and nothing else.
-fn visit_closed(expr: &mut ScalarExpr, f: &mut dyn FnMut(&mut ScalarExpr)) {
-    if !has_setting(expr) {
+/// Visits the largest parts of an expression that read these values and nothing else.
+fn visit_closed(expr: &mut ScalarExpr, lifted: Lifted, f: &mut dyn FnMut(&mut ScalarExpr)) {
+    if !has_value(expr, lifted) {
         return;
     }
-    if is_closed(expr, false) {
+    if is_closed(expr, lifted, false) {
         return f(expr);
     }
     for child in expr.children_mut() {
-        visit_closed(child, f);
+        visit_closed(child, lifted, f);
     }
 }
 
-fn has_setting(expr: &ScalarExpr) -> bool {
+fn has_value(expr: &ScalarExpr, lifted: Lifted) -> bool {
     let mut found = false;
-    expr.visit(&mut |part| found |= setting_name(part).is_some());
+    expr.visit(&mut |part| found |= is_value(part, lifted));
+    found
+}
+
+fn is_value(expr: &ScalarExpr, lifted: Lifted) -> bool {
+    setting_name(expr).is_some() || lifted == Lifted::SettingsAndNow && *expr == NOW
+}
+
+fn reads_now(expr: &ScalarExpr) -> bool {
+    let mut found = false;
+    expr.visit(&mut |part| found |= *part == NOW);
     found
 }
 
@@ -256,24 +311,24 @@ fn setting_name(expr: &ScalarExpr) -> Option<&str> {
     (name.contains('.') || !name.starts_with("pg_")).then_some(name)
 }
 
-/// Whether settings alone decide the value. `has_operands`: the expression is in the body of a
+/// Whether these values alone decide the result. `has_operands`: the expression is in the body of a
 /// `with_operands` that is evaluated with it.
-fn is_closed(expr: &ScalarExpr, has_operands: bool) -> bool {
+fn is_closed(expr: &ScalarExpr, lifted: Lifted, has_operands: bool) -> bool {
     match expr {
         ScalarExpr::Column(_) | ScalarExpr::Param(..) => false,
         ScalarExpr::Literal(..) => true,
-        ScalarExpr::Unmaterializable(_) => setting_name(expr).is_some(),
+        ScalarExpr::Unmaterializable(_) => is_value(expr, lifted),
         ScalarExpr::If { .. } => expr
             .children()
             .into_iter()
-            .all(|child| is_closed(child, has_operands)),
+            .all(|child| is_closed(child, lifted, has_operands)),
         ScalarExpr::Call { func, .. } if func.is_operand() => has_operands,
         ScalarExpr::Call { func, args, .. } => {
             let is_body = |index| func.is(KnownFunc::WithOperands) && index + 1 == args.len();
             let mut args = args.iter().enumerate();
             !func.def().reads_catalog
                 && func.folds()
-                && args.all(|(index, arg)| is_closed(arg, has_operands || is_body(index)))
+                && args.all(|(index, arg)| is_closed(arg, lifted, has_operands || is_body(index)))
         }
     }
 }
