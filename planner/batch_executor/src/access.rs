@@ -34,7 +34,7 @@ const COUNTED_SPANS: usize = 4;
 /// After a path with so few rows, no further index is opened.
 const FEW_ROWS: u64 = 16;
 /// An OR with more arms is not read as a union: each row is tested against all of them.
-const UNION_ARMS_MAX: usize = 16;
+pub(super) const UNION_ARMS_MAX: usize = 16;
 
 /// A table, a view or a system relation, as a plan names it.
 #[derive(Clone, Copy)]
@@ -93,26 +93,37 @@ pub(super) struct IndexSpans<'q> {
     pub spans: Vec<Span>,
 }
 
+/// Makes a [`Search`] of a value that is not NULL.
+pub(super) type SearchFor = fn(Datum<'_>) -> Search<'_>;
+
+/// The search that a condition is for an inverted index on `part`, and the expression of its value.
+pub(super) fn search_of<'e>(
+    condition: &'e ScalarExpr,
+    part: &ScalarExpr,
+) -> Option<(SearchFor, &'e ScalarExpr)> {
+    let ScalarExpr::Call { func, args, .. } = condition else {
+        return None;
+    };
+    let (func, value) = match &args[..] {
+        [left, right] if peeled(left) == peeled(part) => (*func, right),
+        [left, right] if peeled(right) == peeled(part) => (func.commuted()?, left),
+        _ => return None,
+    };
+    let search: SearchFor = match func.name() {
+        "jsonb_contains" | "arraycontains" => |value| Search::Contains(value),
+        "arrayoverlap" => |value| Search::Overlaps(value),
+        "jsonb_exists" => |value| Search::HasKey(value.unwrap_str()),
+        _ => return None,
+    };
+    Some((search, value))
+}
+
 /// A [`Search`] for the only value of a row.
-pub(super) struct OwnedSearch(fn(Datum<'_>) -> Search<'_>, Row);
+pub(super) struct OwnedSearch(SearchFor, Row);
 
 impl OwnedSearch {
-    /// The search that a condition is, for an inverted index on `part`.
     fn of(condition: &ScalarExpr, part: &ScalarExpr) -> Option<OwnedSearch> {
-        let ScalarExpr::Call { func, args, .. } = condition else {
-            return None;
-        };
-        let (func, value) = match &args[..] {
-            [left, right] if peeled(left) == part => (*func, right),
-            [left, right] if peeled(right) == part => (func.commuted()?, left),
-            _ => return None,
-        };
-        let search: fn(Datum<'_>) -> Search<'_> = match func.name() {
-            "jsonb_contains" | "arraycontains" => |value| Search::Contains(value),
-            "arrayoverlap" => |value| Search::Overlaps(value),
-            "jsonb_exists" => |value| Search::HasKey(value.unwrap_str()),
-            _ => return None,
-        };
+        let (search, value) = search_of(condition, part)?;
         let value = value.as_literal().filter(|value| !value.is_null())?;
         Some(OwnedSearch(search, Row::pack_slice(&[value])))
     }
@@ -261,6 +272,9 @@ pub(super) fn is_usable(index: &Index, conditions: &[ScalarExpr], types: &[Colum
 impl<'q> Query<'q> {
     /// The rows of a stored relation after a block.
     pub fn read(&mut self, stored: Stored<'q>, block: Mfp) -> Result<Pipeline<'q>, SqlError> {
+        if let Some(rows) = self.kept_rows(stored, &block) {
+            return Ok(rows);
+        }
         let access = self.planner.access(stored, &conditions(&block))?;
         self.read_by(stored, access, block)
     }
@@ -429,7 +443,7 @@ impl<'q> AccessPlanner<'q> {
     ) -> Result<Option<Access<'q>>, SqlError> {
         let mut best = None;
         let searches = conditions.iter();
-        for search in searches.filter_map(|of| OwnedSearch::of(of, peeled(&index.key[0]))) {
+        for search in searches.filter_map(|of| OwnedSearch::of(of, &index.key[0])) {
             let OpenedIndex::Local(by) = self.env.relations.open(id, at)? else {
                 break;
             };

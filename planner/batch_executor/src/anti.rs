@@ -4,10 +4,10 @@
 //! is looked up instead.
 
 use super::access::Stored;
-use super::expressions::{canonical, conditions, over_input, permuted};
+use super::expressions::{canonical, conditions, is_not_null, narrowed, over_input, permuted};
 use super::pipeline::{Pipeline, Source, Step, split};
 use super::restriction::Restriction;
-use super::side::is_lookup_key;
+use super::side::lookup_cast;
 use super::sideways::{KEYS_MAX, KeyPair};
 use super::spill::join::JoinKind;
 use super::spill::spool::Materialized;
@@ -44,6 +44,8 @@ struct IndexMatch {
     block: Mfp,
     /// Where each column of the index is in the key.
     order: Vec<usize>,
+    /// The values to look up, over the key in that order.
+    lookup: Vec<ScalarExpr>,
 }
 
 /// The inputs of a union that together are such rows, and the others.
@@ -189,6 +191,7 @@ impl<'q> Query<'q> {
         let other: Vec<_> = other.iter().map(|e| canonical(e.clone(), e)).collect();
 
         let (only, then) = only.below(self.planner.at_this_time(then));
+        let known = only.split(&|e| Some(permuted(e, &|c| c + width))).0;
         let (only, block) = only.below(self.planner.at_this_time(block));
         let arity = block.output_arity();
         let outputs = (arity..arity + width).chain(0..arity);
@@ -197,7 +200,7 @@ impl<'q> Query<'q> {
         let mut input = self.ensure_consolidated(input)?;
 
         let index_step = match indexed {
-            Some(indexed) => self.index_step(&mut input, indexed)?,
+            Some(indexed) => self.index_step(&mut input, width + arity, indexed)?,
             None => None,
         };
         match index_step {
@@ -206,6 +209,9 @@ impl<'q> Query<'q> {
                 let mut keys = Restriction::NONE;
                 if self.planner.source_rows(&input)? <= KEYS_MAX as u64 && self.working.is_none() {
                     let rows = self.gathered(input)?;
+                    if rows.row_count() == 0 {
+                        return Ok(self.then(rows.into_pipeline(), then));
+                    }
                     if let Materialized::Memory(rows) = &rows
                         && rows.rows.len() <= KEYS_MAX
                     {
@@ -213,7 +219,7 @@ impl<'q> Query<'q> {
                         let pairs = own
                             .zip(&other)
                             .map(|(own, other)| KeyPair::new(&own, other));
-                        keys = self.keys_of(rows, (base, &keyed), pairs.collect(), &types);
+                        keys = self.keys_of(rows, (base, &keyed, &known), pairs.collect(), &types);
                     }
                     input = rows.into_pipeline();
                 }
@@ -233,6 +239,7 @@ impl<'q> Query<'q> {
     fn index_step(
         &self,
         input: &mut Pipeline<'q>,
+        arity: usize,
         indexed: IndexMatch,
     ) -> Result<Option<Step<'q>>, SqlError> {
         let IndexMatch {
@@ -241,19 +248,26 @@ impl<'q> Query<'q> {
             has_one_match,
             block,
             order,
+            lookup,
         } = indexed;
         let (relations, key) = (self.env.relations, order.len());
         let OpenedIndex::Local(mut from) = relations.open(id, index)? else {
             return Ok(None);
         };
+        let outputs = (arity..arity + key).chain(key..arity);
+        let lookup = Mfp::identity(arity).map(lookup).project(outputs);
         let (size, row_cost) = (relations.size(id)?, WORTH * relations.random_cost(id));
         if self.env.paths != PathChoice::Indexes
             && (self.planner.source_rows(input)?.saturating_mul(row_cost) > size
                 || !has_one_match
                     && !block.predicates.is_empty()
-                    && self.lookup_cost(input, key, &*from)? > size)
+                    && self.lookup_cost(input, &lookup, key, &*from)? > size)
         {
             return Ok(None);
+        }
+        if !lookup.is_identity() {
+            let lookup = MfpPlan::with_ctx(lookup, self.env.ctx.clone());
+            input.steps.push(Step::Block(lookup));
         }
         let found = self.planner.at_this_time(block).project([]);
         from.select_columns(&|| found.demand());
@@ -265,6 +279,7 @@ impl<'q> Query<'q> {
     fn lookup_cost(
         &self,
         input: &mut Pipeline<'q>,
+        lookup: &Mfp,
         key: usize,
         index: &dyn OpenIndex,
     ) -> Result<u64, SqlError> {
@@ -273,7 +288,10 @@ impl<'q> Query<'q> {
         let every = rows.div_ceil(COUNTED_ROWS).max(1);
         let mut cost = rows as u64 * WORTH;
         for row in gathered.sample(COUNTED_ROWS)?.iter() {
-            let (key, _) = split(row, key);
+            let row = lookup
+                .eval(self.env.ctx, &row.unpack())?
+                .unwrap_or_default();
+            let (key, _) = split(row.as_ref(), key);
             if !key.iter().any(|value| value.is_null()) {
                 let matches = index.count(&Span::equal(key.to_row()))?;
                 cost = cost.saturating_add(matches.saturating_mul(every as u64));
@@ -297,18 +315,25 @@ impl<'q> AccessPlanner<'q> {
         let Some((stored, parts)) = Stored::of(base).zip(parts) else {
             return Ok(None);
         };
-        let conditions = conditions(&block);
+        let mut conditions = conditions(&block);
+        conditions.extend(parts.iter().map(is_not_null));
         let indexes = self.env.relations.indexes(stored.id);
         let mut indexes: Vec<_> = indexes.iter().enumerate().collect();
         indexes.sort_by_key(|(_, index)| index.key.len());
         for (at, index) in indexes {
-            let place = |part| parts.iter().position(|e| is_lookup_key(part, e, stored));
-            let order: Vec<usize> = index
-                .key
-                .iter()
-                .take(parts.len())
-                .map_while(place)
-                .collect();
+            let place = |part| {
+                let mut each = parts.iter().enumerate();
+                each.find_map(|(at, e)| Some((at, lookup_cast(part, e, stored)?)))
+            };
+            let places = index.key.iter().take(parts.len()).map_while(place);
+            let (order, casts): (Vec<usize>, Vec<_>) = places.unzip();
+            let lookup = casts.iter().enumerate().map(|(at, cast)| match cast {
+                Some(widening) => {
+                    let wide = parts[order[at]].typ(stored.types).ty;
+                    narrowed(ScalarExpr::Column(at), widening, &wide)
+                }
+                None => ScalarExpr::Column(at),
+            });
             let is_whole = !order.is_empty() && (0..parts.len()).all(|at| order.contains(&at));
             if is_whole && self.can_look_up(stored, at, index, &conditions)? {
                 return Ok(Some(IndexMatch {
@@ -317,6 +342,7 @@ impl<'q> AccessPlanner<'q> {
                     has_one_match: index.kind == IndexKind::Unique
                         && order.len() == index.key.len(),
                     block,
+                    lookup: lookup.collect(),
                     order,
                 }));
             }

@@ -6,6 +6,7 @@ use super::constants::with_constants_folded;
 use super::pipeline::{Pipeline, RowBuffer, Source, Step};
 use super::recursive::partition::is_partitioned_by;
 use super::restriction::{Restriction, passes_through};
+use super::window::first_rows::paged_terms;
 use super::{AccessPlanner, Query, anti};
 use plan::mfp::{Mfp, MfpPlan};
 use plan::mir::{Id, Mir, RecursionKind};
@@ -38,12 +39,13 @@ impl<'q> Query<'q> {
         if takes_all || only.is_empty() {
             return self.build_restricted(plan, only);
         }
-        let (moved, kept) = only.split_by(&|column| {
+        let (mut moved, mut kept) = only.split_by(&|column| {
             if let Mir::Reduce { group_key, .. } = plan {
                 return column < group_key.len();
             }
             passes_through(plan, column) || is_partitioned_by(plan, column)
         });
+        moved.extend(kept.take_pages(&|terms| paged_terms(plan, terms) == terms.len()));
         let rows = self.build_restricted(plan, &moved)?;
         Ok(self.then(rows, kept.filter(Mfp::identity(plan.arity()))))
     }
@@ -198,7 +200,10 @@ impl<'q> Query<'q> {
                 query.join(inputs, equivalences, block, only, demand)
             });
         }
-        let input = self.build(base, only)?;
+        let input = match self.first_ranks(base, only, &block)? {
+            Some(rows) => rows,
+            None => self.build(base, only)?,
+        };
         // Rows that cancel out have no values to fail on.
         let input = if block.expressions.is_empty() && block.predicates.is_empty() {
             input

@@ -13,6 +13,7 @@
 
 use super::expressions::is_constant;
 use super::in_list::in_list;
+use super::indexable::indexable;
 use plan::KnownFunc;
 use plan::mfp::Mfp;
 use plan::scalar::{EvalCtx, Func, ScalarExpr};
@@ -83,6 +84,8 @@ fn fold(e: &mut ScalarExpr, ctx: &EvalCtx, calls: EarlyCalls) {
             };
             if may_call(func, calls) && args.iter().all(is_known) {
                 evaluate(e, ctx);
+            } else if let Some(rewritten) = indexable(e, ctx) {
+                *e = rewritten;
             }
         }
     }

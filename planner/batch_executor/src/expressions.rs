@@ -2,8 +2,9 @@
 
 use plan::KnownFunc;
 use plan::mfp::Mfp;
+use plan::scalar::widening::Widening;
 use plan::scalar::{Func, ScalarExpr};
-use repr::SqlType;
+use repr::{Datum, SqlType};
 
 /// Inlining an expression may add so many nodes. Mapped expressions that read each other twice
 /// would otherwise double its size with each of them.
@@ -133,4 +134,49 @@ fn predicates(block: &Mfp) -> impl Iterator<Item = Option<ScalarExpr>> {
         let mut predicate = inlined(block, predicate.clone())?;
         predicate.copy_operands().then_some(predicate)
     })
+}
+
+/// What an equality with the expression says about it, for the condition of a partial index.
+pub(super) fn is_not_null(e: &ScalarExpr) -> ScalarExpr {
+    let e = widened(e).map_or(e, |(narrow, _)| narrow);
+    test("is_not_null", vec![peeled(e).clone()])
+}
+
+/// The integer that an expression widens, with the cast.
+pub(super) fn widened(e: &ScalarExpr) -> Option<(&ScalarExpr, &'static Widening)> {
+    let ScalarExpr::Call { func, args, .. } = peeled(e) else {
+        return None;
+    };
+    Some((args.first()?, Widening::of_integers(*func)?))
+}
+
+/// The value in the narrower type of a widening, or NULL if no value of that type equals it.
+pub(super) fn narrowed(value: ScalarExpr, widening: &Widening, wide: &SqlType) -> ScalarExpr {
+    let max = match widening.from {
+        SqlType::Int16 => i16::MAX.into(),
+        _ => i32::MAX,
+    };
+    let compare = |name, with: i32| {
+        let with = match wide {
+            SqlType::Int32 => Datum::Int32(with),
+            _ => Datum::Int64(with.into()),
+        };
+        test(
+            name,
+            vec![value.clone(), ScalarExpr::literal(with, wide.clone())],
+        )
+    };
+    let narrow = widening.from.clone();
+    ScalarExpr::If {
+        cond: Box::new(ScalarExpr::and(vec![
+            compare("ge", -max - 1),
+            compare("le", max),
+        ])),
+        then: Box::new(ScalarExpr::call(
+            widening.inverse(),
+            vec![value],
+            narrow.clone(),
+        )),
+        els: Box::new(ScalarExpr::null(narrow)),
+    }
 }

@@ -1,8 +1,8 @@
 //! Joins: one input is streamed, and each of its rows is looked up in the others in turn.
 //!
 //! `join_order` picks the order and each input's access method: a stored index (index nested-loop
-//! join), or a hash table built for this query (hash join). Each input after the first adds one
-//! step to the pipeline.
+//! join, by keys or by a `probe`), or a hash table built for this query (hash join). Each input after the
+//! first adds one step to the pipeline.
 //!
 //! ```text
 //! Join on o.customer = c.id, c.region = r.name
@@ -19,18 +19,22 @@
 
 use super::Query;
 use super::expressions::{
-    as_call, canonical, has_padding, is_constant, peeled, permuted, reads_only,
+    as_call, canonical, conditions, has_padding, is_constant, narrowed, peeled, permuted,
+    reads_only,
 };
 use super::join_order::{AccessMethod, Order};
 use super::pipeline::{Pipeline, RowBuffer, Step};
+use super::probe::Pairing;
 use super::relations::OpenedIndex;
 use super::restriction::Restriction;
 use super::side::{From, IndexPart, Input};
 use super::spill::join::JoinKind;
+use super::subquery_values::with_values;
 use plan::mfp::{Mfp, MfpPlan};
 use plan::mir::Mir;
 use plan::scalar::{Func, ScalarExpr};
 use repr::{ColumnType, SqlError, SqlType};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -122,6 +126,8 @@ struct Stage {
     keys: Vec<(ScalarExpr, ScalarExpr)>,
     /// What else must be true then.
     tests: Vec<ScalarExpr>,
+    /// Further columns that a probe may take its bounds from.
+    probed_with: BTreeSet<usize>,
 }
 
 impl Stage {
@@ -158,6 +164,7 @@ impl Stage {
         Stage {
             keys: keys.collect(),
             tests,
+            probed_with: BTreeSet::new(),
         }
     }
 
@@ -166,6 +173,7 @@ impl Stage {
         let keys = self.keys.iter().map(|(known, _)| known);
         keys.chain(&self.tests)
             .for_each(|e| e.support_into(columns));
+        columns.extend(&self.probed_with);
     }
 }
 
@@ -192,6 +200,8 @@ struct Plan<'m> {
     /// What becomes of the joined rows.
     then: Mfp,
     demand: BTreeSet<usize>,
+    /// The conditions of `then`.
+    filter: Vec<ScalarExpr>,
 }
 
 impl Plan<'_> {
@@ -244,7 +254,19 @@ impl<'q> Query<'q> {
         demand: Option<u64>,
     ) -> Result<Pipeline<'q>, SqlError> {
         let classes = Classes::new(inputs, equivalences);
-        let (mut of_inputs, mut of_several) = (vec![], only.clone());
+        // Stored relations that no page bounds get the values of subqueries later, and only if they have
+        // rows.
+        let computed = inputs.iter().filter(|input| self.is_computed(input));
+        let only = &match computed.count() {
+            0 => Cow::Borrowed(only),
+            1 if only.is_empty() => Cow::Borrowed(only),
+            _ => {
+                let mut all = self.restriction_by_subqueries(inputs, &classes, &then);
+                all.extend(only.clone());
+                Cow::Owned(all)
+            }
+        };
+        let (mut of_inputs, mut of_several) = (vec![], Restriction::clone(only));
         for at in 0..inputs.len() {
             let over_input = |e: &ScalarExpr| classes.over_input(e, at);
             of_inputs.push(only.split(&over_input).0);
@@ -253,25 +275,11 @@ impl<'q> Query<'q> {
         let Some(mut read) = self.inputs(inputs, &of_inputs, &classes)? else {
             return Ok(Pipeline::of_rows(RowBuffer::new(&self.memory)));
         };
-        let after = |only: &Restriction| only.filter(Mfp::identity(then.input_arity));
-        if equivalences.is_empty() && inputs.len() == 2 {
-            for inner in [1, 0] {
-                // A single row becomes constants, whose path is chosen by cost.
-                if matches!(read[inner].from, From::Relation { .. })
-                    && read[1 - inner].side.rows > 1.0
-                    && let then = after(only).compose(then.clone())
-                    && let Some(probe) = self.probe(inputs, &classes, inner, then, None)?
-                {
-                    let outer = read.swap_remove(1 - inner);
-                    let (rows, block) = self.rows_of(outer.from, outer.columns.len());
-                    let mut rows = self.then_measured(rows, block, outer.scan);
-                    rows.steps.push(probe);
-                    return Ok(rows);
-                }
-            }
-        }
-        let then = after(&of_several).compose(then);
+        let after = of_several.filter(Mfp::identity(then.input_arity));
+        let then = after.compose(then);
         let then = self.with_constants(&classes.types, &mut read, then)?;
+        let filter = conditions(&then);
+        self.planner.count_probes(&mut read, &classes, &filter)?;
         let Order { first, then: order } = self.planner.join_order(&mut read, &classes, demand)?;
         let order: Vec<(usize, Option<AccessMethod>)> = std::iter::once((first, None))
             .chain(order.into_iter().map(|(next, way)| (next, Some(way))))
@@ -280,6 +288,7 @@ impl<'q> Query<'q> {
             stages: stages(&classes, &read, &order),
             classes,
             demand: then.demand(),
+            filter,
             then,
         };
         let mut read: Vec<Option<Input<'q>>> = read.into_iter().map(Some).collect();
@@ -325,13 +334,9 @@ impl<'q> Query<'q> {
             return Ok(then);
         }
         then.visit_expressions_mut(&mut |e| {
-            e.visit_mut_post(&mut |e| {
-                if let ScalarExpr::Column(column) = e
-                    && let Some(value) = constants.get(column)
-                {
-                    *e = value.clone();
-                }
-            });
+            if let Some(bound) = with_values(e, &constants) {
+                *e = bound;
+            }
         });
         let mut then = self.planner.at_this_time(then);
         for input in inputs {
@@ -364,12 +369,14 @@ impl<'q> Query<'q> {
         layout: &mut Layout,
     ) -> Result<Pipeline<'q>, SqlError> {
         let Input {
+            position,
             columns,
             from,
             scan,
             indexes,
             side: _,
             plan: _,
+            only: _,
         } = input;
         let mut read = plan.read_after(stage);
         plan.stages[stage].support_into(&mut read);
@@ -382,6 +389,7 @@ impl<'q> Query<'q> {
             e.permute(&|c| c - columns.start);
             e
         });
+        let outer = layout.0.clone();
         layout.0.extend(&kept);
         let then = Mfp::identity(layout.0.len());
         let then = plan.end_of(stage, then, layout);
@@ -400,6 +408,16 @@ impl<'q> Query<'q> {
                     found: Box::new(MfpPlan::with_ctx(found, self.env.ctx.clone())),
                     then: MfpPlan::with_ctx(then, self.env.ctx.clone()),
                 });
+                Ok(joined)
+            }
+            (From::Relation { stored, block, .. }, Some(AccessMethod::Probe)) => {
+                let (classes, width) = (&plan.classes, outer.len());
+                let pairing = Pairing::new(stored, block, classes, position, &outer, &plan.filter);
+                let path = self.planner.probe_path(&pairing, None)?;
+                let path = path.ok_or_else(|| SqlError::internal("an index of a join is gone"))?;
+                let pairs = (0..width).chain(own.iter().map(|column| width + column));
+                let then = pairing.rows().project(pairs).compose(then);
+                joined.steps.push(self.index_probe(path, &pairing, then));
                 Ok(joined)
             }
             (from, _) => {
@@ -429,11 +447,11 @@ fn stages(
         let after = |c: usize| joined(c, at + 1);
         let own = &inputs[*input].columns;
         let keys = match way {
-            None => vec![],
+            None | Some(AccessMethod::Probe) => vec![],
             Some(AccessMethod::Find { index, columns }) => {
                 let known = |part: &IndexPart| match part {
                     IndexPart::Constant(value) => Some((None, value.clone(), value.clone())),
-                    IndexPart::Tied { class, member } => {
+                    IndexPart::Tied { class, member, .. } => {
                         let known = classes.member(*class, &before)?;
                         Some((Some(*class), known.clone(), member.clone()))
                     }
@@ -451,7 +469,23 @@ fn stages(
                 })
                 .collect(),
         };
-        stages.push(Stage::new(classes, keys, &before, &after));
+        let mut stage = Stage::new(classes, keys, &before, &after);
+        match way {
+            Some(AccessMethod::Find { index, .. }) => {
+                let parts = &inputs[*input].indexes[*index].1;
+                for ((known, found), part) in stage.keys.iter_mut().zip(parts) {
+                    if let Some(widening) = part.widening() {
+                        *known = narrowed(known.clone(), widening, &found.typ(&classes.types).ty);
+                    }
+                }
+            }
+            Some(AccessMethod::Probe) => {
+                let members = classes.members.iter().flatten();
+                members.for_each(|member| member.support_into(&mut stage.probed_with));
+            }
+            Some(AccessMethod::Gather) | None => {}
+        }
+        stages.push(stage);
     }
     stages
 }

@@ -10,6 +10,7 @@
 //! no index on the key                          ->     scan one input, hash the other
 //! ```
 
+use super::probe::PROBE_ROWS;
 use std::collections::BTreeSet;
 
 /// What one row costs: to be read and filtered,
@@ -24,6 +25,9 @@ const FIND: f64 = 6.0;
 const JUMP: f64 = 3.0;
 /// and to be joined.
 const JOIN: f64 = 1.0;
+
+/// The rows that a typical LIMIT wants.
+const PAGE_ROWS: f64 = 100.0;
 
 /// An input as the search for an order sees it.
 #[derive(Clone)]
@@ -44,6 +48,8 @@ pub(super) struct Side {
     pub unique: Vec<usize>,
     /// Lists of classes by which its rows can be found: by the first ones, too.
     pub indexes: Vec<Vec<usize>>,
+    /// The inputs with whose rows it can be probed, each with the rows that one probe reads.
+    pub probes: Vec<(usize, f64)>,
 }
 
 impl Side {
@@ -59,6 +65,8 @@ pub(super) enum AccessMethod {
     Gather,
     /// Its rows are found by the first columns of an index.
     Find { index: usize, columns: usize },
+    /// Its rows are found by all conditions on them, anew for each outer row.
+    Probe,
 }
 
 /// The first input, and how the others follow.
@@ -97,19 +105,31 @@ pub(super) fn order(sides: &[&Side], demand: Option<u64>) -> CostedOrder {
             }
         }
     }
-    let orders = (0..sides.len()).map(|first| from(first, &limited, &domain));
+    // A consumer that stops early needs only a part of the first input, which may make lookups
+    // cheaper than hash tables.
+    let begin_with = |first: usize, demand: Option<f64>| {
+        let whole = from(first, &limited, &domain);
+        let share = demand.map_or(1.0, |rows| rows / whole.rows.max(1.0));
+        if share >= 1.0 {
+            return whole;
+        }
+        let mut sides = limited.clone();
+        sides[first].rows *= share;
+        sides[first].read_cost *= share;
+        from(first, &sides, &domain)
+    };
+    // The rows must come in the same order for any demand, so that pages agree. That order depends
+    // on the first input, and on the method of each lookup that may find several rows.
+    let orders = (0..sides.len()).map(|first| begin_with(first, demand.map(|_| PAGE_ROWS)));
     let best = orders.min_by(|l, r| l.cost.total_cmp(&r.cost));
     let best = best.expect("a join has inputs");
-    // Only a part of the first input is read then, which may make lookups cheaper than hash tables.
-    // The rows must come in the same order for any demand, so each lookup has to find one row at most.
-    let share = demand.map_or(1.0, |rows| rows as f64 / best.rows.max(1.0));
-    let (first, mut others) = (best.order.first, best.order.then.iter());
-    if share >= 1.0 || others.any(|(at, _)| sides[*at].unique.is_empty()) {
-        return best;
+    let mut others = best.order.then.iter();
+    match demand {
+        Some(rows) if others.all(|(at, _)| !sides[*at].unique.is_empty()) => {
+            begin_with(best.order.first, Some(rows as f64))
+        }
+        _ => best,
     }
-    limited[first].rows *= share;
-    limited[first].read_cost *= share;
-    from(first, &limited, &domain)
 }
 
 fn from(first: usize, sides: &[Side], domain: &dyn Fn(usize) -> f64) -> CostedOrder {
@@ -122,7 +142,7 @@ fn from(first: usize, sides: &[Side], domain: &dyn Fn(usize) -> f64) -> CostedOr
     while !left.is_empty() {
         let steps = left
             .iter()
-            .map(|next| (*next, step(&sides[*next], rows, &known, domain)));
+            .map(|next| (*next, step(&sides[*next], rows, &known, &left, domain)));
         let steps: Vec<(usize, Step)> = steps.collect();
         let is_tied = steps.iter().any(|(_, step)| !step.is_cross);
         let usable = steps.into_iter();
@@ -161,7 +181,14 @@ impl Step {
     }
 }
 
-fn step(side: &Side, rows: f64, known: &[(usize, f64)], domain: &dyn Fn(usize) -> f64) -> Step {
+/// `left` are the inputs that have not been joined.
+fn step(
+    side: &Side,
+    rows: f64,
+    known: &[(usize, f64)],
+    left: &BTreeSet<usize>,
+    domain: &dyn Fn(usize) -> f64,
+) -> Step {
     let (mut here, mut there) = (1.0, 1.0);
     let mut ties = vec![];
     for (class, values) in known {
@@ -214,6 +241,20 @@ fn step(side: &Side, rows: f64, known: &[(usize, f64)], domain: &dyn Fn(usize) -
             };
         }
     }
+    let probes = side.probes.iter().filter(|(of, _)| !left.contains(of));
+    if let Some(found) = probes.map(|(_, found)| *found).reduce(f64::min) {
+        let joined = joined.min(rows * found);
+        let cost =
+            rows * PROBE_ROWS as f64 * side.random_cost + rows * found * JUMP + joined * JOIN;
+        if cost < best.cost {
+            best = Step {
+                cost,
+                rows: joined,
+                way: AccessMethod::Probe,
+                is_cross: false,
+            };
+        }
+    }
     best
 }
 
@@ -230,6 +271,7 @@ mod tests {
             stored: Some(scanned),
             classes: classes.to_vec(),
             unique: vec![],
+            probes: vec![],
             indexes: indexes.iter().map(|index| index.to_vec()).collect(),
         }
     }

@@ -33,6 +33,7 @@ mod expressions;
 mod first;
 mod group;
 mod in_list;
+mod indexable;
 mod join;
 mod join_order;
 mod keyed;
@@ -55,6 +56,7 @@ mod side;
 mod sideways;
 mod spans;
 mod spill;
+mod subquery_values;
 mod top;
 mod window;
 mod work;
@@ -62,6 +64,7 @@ mod work;
 pub use answer::{Answer, OutputSpec, RowStream};
 pub use estimate::estimate;
 use memory::QueryMemory;
+use paging::PageRows;
 use pipeline::RowBuffer;
 use plan::memory::Pool;
 use plan::mfp::Mfp;
@@ -81,6 +84,7 @@ pub use spans::{KeyBounds, Span};
 pub use spill::consolidator::{ConsolidatedRows, Consolidator};
 pub use spill::{Spill, TempFile, TempFiles};
 use std::sync::Arc;
+use subquery_values::Subqueries;
 use work::{Runner, Work};
 pub use work::{is_out_of_work, out_of_work};
 
@@ -207,6 +211,9 @@ struct Query<'q> {
     in_order: bool,
     /// The number of pages that are being computed, one within the other.
     page_nesting: usize,
+    /// The rows of their drivers.
+    page_rows: Vec<PageRows>,
+    subqueries: Subqueries<'q>,
     /// Only for EXPLAIN ANALYZE.
     profile: Option<&'q Profile<'q>>,
 }
@@ -222,6 +229,8 @@ impl<'q> Query<'q> {
             working: None,
             in_order,
             page_nesting: 0,
+            page_rows: vec![],
+            subqueries: Subqueries::default(),
             profile: None,
         }
     }

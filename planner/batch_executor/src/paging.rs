@@ -14,26 +14,28 @@
 //! without pages. Each page is planned by cost, and contains the pages before it. They grow
 //! geometrically, so together they cost a small multiple of the last.
 //!
+//! An outer join reads its left input several times. If the driver has conditions of its own, its rows
+//! for the page are kept, so that these are tested only once.
+//!
 //! A selective condition on another relation leaves the pages nearly empty, but makes the whole plan
 //! cheap. So before each large page the whole plan is tried, with as much work as that page needs.
 
+mod drivers;
+
 use super::access::Stored;
-use super::anti::unarranged;
-use super::expressions::{
-    can_fail, conditions, has_padding, is_constant, over_input, reads_only, substituted,
-};
+use super::expressions::{all_conditions, conditions, has_padding, over_input};
 use super::first::{FirstRows, Term};
-use super::join::Classes;
 use super::pipeline::Pipeline;
-use super::restriction::{Restriction, passes_through};
+use super::restriction::Restriction;
 use super::scope::Scope;
 use super::spill::spool::Materialized;
+use super::window::first_rows::output_order;
 use super::{IndexKind, Next, PathChoice, Query};
-use fault_injection::Bug;
 use plan::mfp::Mfp;
 use plan::mir::{ColumnOrder, Id, Mir};
 use plan::scalar::ScalarExpr;
-use repr::{Row, SqlError, SqlType};
+use repr::{GlobalId, Row, SqlError, SqlType};
+use std::cell::LazyCell;
 
 /// A page has at least so many times the rows of the one before.
 const GROWTH_MIN: u64 = 2;
@@ -49,8 +51,6 @@ const DRIVER_PART_MAX: u64 = 8;
 const TERMS_MAX: usize = 4;
 /// Each page computes the inner plans again, so the time is exponential in the nesting of pages.
 const NESTING_MAX: usize = 2;
-/// The most operators that are visited in search of drivers.
-const VISITS_MAX: usize = 64;
 
 /// A relation whose columns give the leading terms of the order.
 struct Driver<'q> {
@@ -61,92 +61,11 @@ struct Driver<'q> {
     is_indexed: bool,
 }
 
-/// Searches a plan for drivers.
-struct DriverSearch<'q> {
-    found: Vec<(&'q Mir, Mfp)>,
-    visits: usize,
-}
-
-impl<'q> DriverSearch<'q> {
-    fn of(plan: &'q Mir, terms: Vec<ScalarExpr>, scope: &Scope<'q>) -> Vec<(&'q Mir, Mfp)> {
-        let mut search = DriverSearch {
-            found: vec![],
-            visits: 0,
-        };
-        search.visit(plan, terms, scope);
-        search.found
-    }
-
-    fn visit(&mut self, plan: &'q Mir, mut terms: Vec<ScalarExpr>, scope: &Scope<'q>) {
-        self.visits += 1;
-        if terms.first().is_none_or(is_constant) || self.visits > VISITS_MAX {
-            return;
-        }
-        let (block, base) = Mfp::extract_from(plan);
-        let base = unarranged(base);
-        let below = terms.iter().map_while(|term| over_input(&block, term));
-        // The operators above may drop the rows for which a term fails.
-        let is_safe = |term: &ScalarExpr| !can_fail(term) || Bug::PageOrdersDroppedRows.is_active();
-        let mut below: Vec<ScalarExpr> = below.take_while(is_safe).collect();
-        terms.truncate(below.len());
-        let keep_while = |terms: &mut Vec<ScalarExpr>, columns: &dyn Fn(usize) -> bool| {
-            terms.truncate(terms.iter().take_while(|e| reads_only(e, columns)).count());
-        };
-        match base {
-            Mir::Constant { .. }
-            | Mir::Get {
-                id: Id::Global(_), ..
-            } if below.first().is_some_and(|first| !is_constant(first)) => {
-                let arity = block.output_arity();
-                let outputs = arity..arity + below.len();
-                self.found.push((base, block.map(terms).project(outputs)));
-            }
-            Mir::Get {
-                id: Id::Local(id), ..
-            } => {
-                if let Some((value, outer)) = scope.pending(*id) {
-                    self.visit(value, below, outer);
-                }
-            }
-            Mir::Let { id, value, body } => self.visit(body, below, &scope.with_value(*id, value)),
-            Mir::Join {
-                inputs,
-                equivalences,
-                ..
-            } => {
-                let classes = Classes::new(inputs, equivalences);
-                for (at, input) in inputs.iter().enumerate() {
-                    let own = below.iter().map_while(|term| classes.over_input(term, at));
-                    self.visit(input, own.collect(), scope);
-                }
-            }
-            Mir::Reduce {
-                input, group_key, ..
-            } => {
-                keep_while(&mut below, &|column| column < group_key.len());
-                let own = below.iter().map(|term| substituted(term, group_key));
-                self.visit(input, own.collect(), scope);
-            }
-            // A page of a protected relation has mostly the rows of other users.
-            Mir::Barrier { .. } => {}
-            Mir::Constant { .. } | Mir::Get { .. } | Mir::Negate { .. } | Mir::Recursive { .. } => {
-            }
-            Mir::Project { .. }
-            | Mir::Map { .. }
-            | Mir::Filter { .. }
-            | Mir::FlatMap { .. }
-            | Mir::TopK { .. }
-            | Mir::Threshold { .. }
-            | Mir::Union { .. }
-            | Mir::ArrangeBy { .. }
-            | Mir::Window { .. } => {
-                keep_while(&mut below, &|column| passes_through(base, column));
-                for input in base.children() {
-                    self.visit(input, below.clone(), scope);
-                }
-            }
-        }
-    }
+/// At least the rows of a stored relation that satisfy some conditions.
+pub(super) struct PageRows {
+    relation: GlobalId,
+    conditions: Vec<ScalarExpr>,
+    rows: Materialized,
 }
 
 /// Whether the plan has subqueries or outer joins, which are computed for all rows before the first
@@ -202,8 +121,16 @@ impl<'q> Query<'q> {
         if self.page_nesting == NESTING_MAX {
             return Ok(None);
         }
-        let Some(driver) = self.driver(base, terms)? else {
+        let (only, block) = only.below(block.clone());
+        let Some(driver) = self.driver(base, &block, terms, &only)? else {
             return Ok(None);
+        };
+        let compute = |query: &mut Self, only: &Restriction| {
+            query.page_nesting += 1;
+            let rows = query.build_over(base, only, block.clone());
+            query.page_nesting -= 1;
+            let rows = query.ensure_consolidated(rows?)?;
+            query.gather(&rows)
         };
         let terms = &terms[..driver.block.output_arity()];
         let base_types = base.types();
@@ -219,49 +146,56 @@ impl<'q> Query<'q> {
             true => rows_max.max(wanted),
             false => rows_max,
         };
-        let (only, block) = only.below(block.clone());
-        let compute = |query: &mut Self, only: &Restriction| {
-            query.page_nesting += 1;
-            let rows = query.build_over(base, only, block.clone());
-            query.page_nesting -= 1;
-            let rows = query.ensure_consolidated(rows?)?;
-            query.gather(&rows)
-        };
-        let mut rows = wanted;
-        while rows <= rows_max {
-            if rows / SPARSE_FACTOR >= wanted
-                && self.env.paths != PathChoice::Indexes
-                && let Some(all) = self.within_work(rows, |query| compute(query, &only))?
-            {
-                return Ok(Some(all.into_pipeline()));
+        // Without an index for the order, even the first bound reads all of the driver's rows.
+        let mut work = match Stored::of(driver.base) {
+            Some(stored) if !driver.is_indexed && rows_max > 0 => {
+                self.planner.best_access(stored, &driver.block, None)?.rows / DRIVER_PART_MAX
             }
-            let before = self.runner.work();
-            let Some(last) = self.bound(&driver, terms, &types, rows)? else {
-                break;
-            };
-            let mut up_to = only.clone();
-            up_to.push_up_to(terms, &types, &last);
-            let page = compute(self, &up_to)?;
-            let growth = match count(&page) {
-                found if found >= wanted => return Ok(Some(page.into_pipeline())),
-                0 => GROWTH_IF_EMPTY,
-                found => GROWTH_MIN.max((wanted.saturating_mul(3) / 2).div_ceil(found)),
-            };
-            // A page that has scanned a relation must not be followed by many more.
-            let work = self.runner.work() - before;
-            let has_scanned = work / WORK_PER_ROW_MAX > rows;
-            rows = rows
-                .saturating_mul(growth)
-                .max(if has_scanned { work } else { 0 });
-        }
-        Ok(None)
+            Some(_) | None => 0,
+        };
+        let (mut rows, outer) = (wanted, self.page_rows.len());
+        let mut pages = || {
+            while rows <= rows_max {
+                if work / SPARSE_FACTOR >= wanted
+                    && self.env.paths != PathChoice::Indexes
+                    && let Some(all) = self.within_work(work, |query| compute(query, &only))?
+                {
+                    return Ok(Some(all.into_pipeline()));
+                }
+                let Some(last) = self.bound(&driver, terms, &types, rows)? else {
+                    break;
+                };
+                let (mut up_to, before) = (only.clone(), self.runner.work());
+                up_to.push_up_to(terms, &types, &last);
+                let page = compute(self, &up_to)?;
+                let growth = match count(&page) {
+                    found if found >= wanted => return Ok(Some(page.into_pipeline())),
+                    0 => GROWTH_IF_EMPTY,
+                    found => GROWTH_MIN.max((wanted.saturating_mul(3) / 2).div_ceil(found)),
+                };
+                // A page that has scanned a relation must not be followed by many more.
+                let spent = self.runner.work() - before;
+                let has_scanned = spent / WORK_PER_ROW_MAX > rows;
+                rows = (rows.saturating_mul(growth)).max(if has_scanned { spent } else { 0 });
+                work = rows;
+            }
+            Ok(None)
+        };
+        let page = pages();
+        self.page_rows.truncate(outer);
+        page
     }
 
     /// The first relation that has an index for the order, or else the first of all.
-    fn driver(&self, base: &'q Mir, terms: &[Term]) -> Result<Option<Driver<'q>>, SqlError> {
-        let exprs = terms.iter().map(|term| term.expr.clone()).collect();
+    fn driver(
+        &mut self,
+        base: &'q Mir,
+        block: &Mfp,
+        terms: &[Term],
+        only: &Restriction,
+    ) -> Result<Option<Driver<'q>>, SqlError> {
         let mut drivers = vec![];
-        for (base, block) in DriverSearch::of(base, exprs, &self.scope) {
+        for (base, block) in self.driver_candidates(base, block, terms.to_vec(), only) {
             let block = self.planner.at_this_time(block);
             let first = demand(&terms[..block.output_arity()], 1);
             let ordered = match (Stored::of(base), first.map(&|e| over_input(&block, e))) {
@@ -287,7 +221,8 @@ impl<'q> Query<'q> {
         Ok(drivers.into_iter().next())
     }
 
-    /// The terms of the driver's row at this position, from 1; `None` if it has fewer rows.
+    /// The terms of the driver's row at this position, from 1; `None` if it has fewer rows. If the driver
+    /// has conditions, the rows that were found are kept for the page.
     fn bound(
         &mut self,
         driver: &Driver<'q>,
@@ -295,27 +230,71 @@ impl<'q> Query<'q> {
         types: &[SqlType],
         position: u64,
     ) -> Result<Option<Row>, SqlError> {
-        let (first, all) = (demand(terms, position), Restriction::NONE);
-        let rows = match Stored::of(driver.base) {
-            Some(_) => self.first_rows(driver.base, &driver.block, &all, &first)?,
-            None => None,
+        let (stored, all) = (Stored::of(driver.base), Restriction::NONE);
+        let (mut block, mut first) = (driver.block.clone(), demand(terms, position));
+        let known = stored.and_then(|stored| self.kept_rows(stored, &block));
+        let is_filtered = !block.predicates.is_empty() && driver.is_indexed && known.is_none();
+        let kept = stored.filter(|of| is_filtered && !self.env.relations.is_remote(of.id));
+        if kept.is_some() {
+            block.projection.extend(0..block.input_arity);
+            first.with_ties = true;
+        }
+        let first_rows = match stored {
+            Some(_) if known.is_none() => self.first_rows(driver.base, &block, &all, &first)?,
+            Some(_) | None => None,
         };
-        let rows = match rows {
+        let (arity, has_all_rows) = (block.output_arity(), first_rows.is_none());
+        let rows = match known.or(first_rows) {
             Some(rows) => rows,
-            None => self.build_block(driver.base, driver.block.clone(), &all)?,
+            None => self.build_block(driver.base, block, &all)?,
         };
         let rows = self.ensure_consolidated(rows)?;
-        let order = terms.iter().enumerate().map(|(at, term)| term.on(at));
-        let order: Vec<ColumnOrder> = order.collect();
-        let types: Vec<_> = types.iter().map(|ty| ty.clone().nullable(true)).collect();
+        let Some(stored) = kept else {
+            return self.row_at(&rows, terms, position);
+        };
+        let rows = self.gathered(rows)?;
+        let last = self.row_at(&Pipeline::of_shared(rows.clone()), terms, position)?;
+        let mut up_to = Restriction::NONE;
+        if let Some(last) = last.as_ref().filter(|_| !has_all_rows) {
+            up_to.push_up_to(&first.order, types, last);
+        }
+        if let Some(conditions) = all_conditions(&up_to.filter(driver.block.clone())) {
+            let columns = Mfp::identity(arity).project(terms.len()..arity);
+            let rows = self.gather(&self.then(Pipeline::of_shared(rows), columns))?;
+            let relation = stored.id;
+            (self.page_rows).push(PageRows {
+                relation,
+                conditions,
+                rows,
+            });
+        }
+        Ok(last)
+    }
+
+    /// The terms of the row at this position of their order. They are the first columns.
+    fn row_at(
+        &self,
+        rows: &Pipeline<'_>,
+        terms: &[Term],
+        position: u64,
+    ) -> Result<Option<Row>, SqlError> {
+        let order = Vec::from_iter(terms.iter().enumerate().map(|(at, term)| term.on(at)));
         let one = ScalarExpr::literal(repr::Datum::Int64(1), SqlType::Int64);
-        let last = self.top(&rows, &types, &[], &order, Some(&one), position - 1)?;
+        let last = self.top(rows, &[], &[], &order, Some(&one), position - 1)?;
         let mut found = None;
         self.run(&last, &mut |row, _| {
-            found = Some(row.to_row());
+            found = Some(Row::pack(row.iter().take(terms.len())));
             Ok(Next::Enough)
         })?;
         Ok(found)
+    }
+
+    /// The rows of a stored relation after a block, if a page has kept all that the block can keep.
+    pub fn kept_rows(&self, stored: Stored<'q>, block: &Mfp) -> Option<Pipeline<'q>> {
+        let mut pages = self.page_rows.iter().filter(|of| of.relation == stored.id);
+        let own = LazyCell::new(|| conditions(block));
+        let page = pages.rfind(|page| page.conditions.iter().all(|e| own.contains(e)))?;
+        Some(self.then(Pipeline::of_shared(page.rows.clone()), block.clone()))
     }
 
     /// For a consumer that stops after so many rows, whichever they are. The rows come in the same
@@ -329,6 +308,11 @@ impl<'q> Query<'q> {
     ) -> Result<Pipeline<'q>, SqlError> {
         if let Some(stored) = Stored::of(base) {
             return self.read_any_rows(stored, only.filter(block), rows);
+        }
+        if let Some(terms) = output_order(base)
+            && let Some(page) = self.paged(base, &block, only, &terms, rows)?
+        {
+            return Ok(page);
         }
         let Some(column) = self.paging_column(base) else {
             let (only, block) = only.below(block);
@@ -351,13 +335,17 @@ impl<'q> Query<'q> {
 
     /// A column by which a plan without an order can be paged: a unique key of a relation, or else
     /// any column of a relation. `None` if the plan does not need pages to stop early.
-    fn paging_column(&self, base: &'q Mir) -> Option<usize> {
-        if !is_costly_by_row(base, &self.scope) {
+    fn paging_column(&mut self, base: &'q Mir) -> Option<usize> {
+        if !is_costly_by_row(base, &self.scope) || output_order(base).is_some() {
             return None;
         }
-        let mut candidates = vec![];
-        for (column, ty) in base.types().iter().enumerate() {
-            let drivers = DriverSearch::of(base, vec![ScalarExpr::Column(column)], &self.scope);
+        let (types, mut candidates) = (base.types(), vec![]);
+        for (column, ty) in types.iter().enumerate() {
+            let (block, terms) = (
+                Mfp::identity(types.len()),
+                vec![Term::of(&ascending(column))],
+            );
+            let drivers = self.driver_candidates(base, &block, terms, &Restriction::NONE);
             // System relations and lists of values are small, and their users expect their order.
             let driver = drivers.first().filter(|_| !has_padding(&ty.ty));
             let Some((stored, block)) =

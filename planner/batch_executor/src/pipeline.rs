@@ -495,7 +495,7 @@ impl Runner<'_> {
                     self.push(steps, row.as_row_ref(), diff, scratch, ticks, sink)
                 })
             }
-            Step::Probe(probe) => probe.read(row, *self, &mut |found, times| {
+            Step::Probe(probe) => probe.path.read(&row.unpack(), *self, &mut |found, times| {
                 ticks.tick()?;
                 own.row.clear();
                 if !(probe.then).evaluate_pair_into([row, found], &mut own.mfp, &mut own.row)? {

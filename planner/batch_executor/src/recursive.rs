@@ -172,6 +172,8 @@ impl<'q> Query<'q> {
             working: None,
             in_order: self.in_order,
             page_nesting: self.page_nesting,
+            page_rows: vec![],
+            subqueries: Default::default(),
             // The steps count as the recursion itself.
             profile: None,
         };

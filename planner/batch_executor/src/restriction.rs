@@ -17,12 +17,12 @@
 //! so it raises no error for rows that the plan would not have looked at.
 
 use super::expressions::{
-    all_conditions, can_fail, has_padding, is_exact, over_input, peeled, reads_only, substituted,
-    test,
+    all_conditions, can_fail, has_padding, is_exact, over_input, peeled, permuted, reads_only,
+    substituted, test,
 };
 use super::first::Term;
 use plan::mfp::Mfp;
-use plan::mir::{Id, Mir};
+use plan::mir::{ColumnOrder, Id, Mir};
 use plan::scalar::{Func, ScalarExpr};
 use repr::{ArrayDim, Datum, Row, RowPacker, SqlType};
 use std::rc::Rc;
@@ -31,19 +31,20 @@ use std::rc::Rc;
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct Restriction(Vec<Condition>);
 
-#[derive(Clone, PartialEq)]
+#[derive(Clone)]
 struct Condition {
     operands: Vec<ScalarExpr>,
     /// Reads operand `i` as column `i`.
     test: Rc<ScalarExpr>,
     /// Set if the test is that the operands are among keys which a relation is known to have.
     known: Option<Rc<KnownKeys>>,
+    /// Set if the test keeps the first rows of an order. Its terms are the operands.
+    order: Option<Rc<[ColumnOrder]>>,
 }
 
-/// Keys that occur in the rows of a relation.
-#[derive(PartialEq)]
+/// Keys that occur in the rows of some relations.
 pub(super) struct KnownKeys {
-    pub origin: KeyOrigin,
+    origins: Vec<KeyOrigin>,
     pub keys: Vec<Row>,
 }
 
@@ -55,6 +56,13 @@ pub(super) struct KeyOrigin {
     pub conditions: Vec<ScalarExpr>,
     /// The parts of a key, over the relation's columns.
     pub parts: Vec<ScalarExpr>,
+}
+
+/// Equal conditions keep the same rows, whatever is known about their keys.
+impl PartialEq for Condition {
+    fn eq(&self, other: &Condition) -> bool {
+        self.operands == other.operands && self.test == other.test && self.order == other.order
+    }
 }
 
 impl Condition {
@@ -76,7 +84,23 @@ impl Restriction {
                 operands,
                 test: Rc::new(test),
                 known: known.map(Rc::new),
+                order: None,
             });
+        }
+    }
+
+    /// Adds a condition over the columns, unless it can fail.
+    pub fn push_condition(&mut self, condition: ScalarExpr) {
+        let columns = Vec::from_iter(condition.support());
+        let test = permuted(&condition, &|column| {
+            columns.partition_point(|of| *of < column)
+        });
+        if !can_fail(&test) {
+            self.push(
+                columns.into_iter().map(ScalarExpr::Column).collect(),
+                test,
+                None,
+            );
         }
     }
 
@@ -86,7 +110,7 @@ impl Restriction {
         &mut self,
         parts: Vec<(ScalarExpr, SqlType)>,
         keys: Vec<Row>,
-        origin: Option<KeyOrigin>,
+        origins: Vec<KeyOrigin>,
     ) {
         let mut tests = vec![];
         for (at, (part, ty)) in parts.iter().enumerate() {
@@ -94,8 +118,8 @@ impl Restriction {
             tests.extend(among(ty, values.collect()).map(|test| (vec![part.clone()], test)));
         }
         let are_exact = tests.len() == parts.len() && parts.iter().all(|(_, ty)| is_exact(ty));
-        let origin = origin.filter(|_| are_exact);
-        if origin.is_some() && parts.len() > 1 {
+        let origins = (are_exact && !origins.is_empty()).then_some(origins);
+        if origins.is_some() && parts.len() > 1 {
             let (operands, types): (Vec<_>, Vec<_>) = parts.into_iter().unzip();
             tests.push((operands, among_keys(types, &keys)));
         }
@@ -104,7 +128,7 @@ impl Restriction {
             self.push(operands, test, None);
         }
         if let Some((operands, test)) = last {
-            let known = origin.map(|origin| KnownKeys { origin, keys });
+            let known = origins.map(|origins| KnownKeys { origins, keys });
             self.push(operands, test, known);
         }
     }
@@ -140,9 +164,15 @@ impl Restriction {
             });
             is_wanted = Some(test("or", arms));
         }
-        if let Some(test) = is_wanted {
-            let operands = terms.iter().map(|term| term.expr.clone());
-            self.push(operands.collect(), test, None);
+        let operands = Vec::from_iter(terms.iter().map(|term| term.expr.clone()));
+        if let Some(test) = is_wanted.filter(|_| !operands.iter().any(can_fail)) {
+            let order = terms.iter().enumerate().map(|(at, term)| term.on(at));
+            self.0.push(Condition {
+                operands,
+                test: Rc::new(test),
+                known: None,
+                order: Some(order.collect()),
+            });
         }
     }
 
@@ -153,6 +183,15 @@ impl Restriction {
                 self.0.push(condition);
             }
         }
+    }
+
+    /// The relations that are known to have the keys of all rows which satisfy this restriction.
+    pub fn origins_of(&self, parts: &[&ScalarExpr]) -> Vec<KeyOrigin> {
+        let is_on_parts = |of: &&Condition| {
+            (of.operands.iter().map(peeled)).eq(parts.iter().map(|part| peeled(part)))
+        };
+        let known = self.0.iter().filter(is_on_parts).flat_map(|of| &of.known);
+        known.flat_map(|of| &of.origins).cloned().collect()
     }
 
     /// The block, whose output these conditions are over, followed by them.
@@ -185,6 +224,16 @@ impl Restriction {
         self.split(&|operand| reads_only(operand, columns).then(|| operand.clone()))
     }
 
+    /// Takes out the conditions that keep the first rows of an order which `accepts`.
+    pub fn take_pages(&mut self, accepts: &dyn Fn(&[Term]) -> bool) -> Restriction {
+        let is_accepted = |condition: &mut Condition| {
+            let terms = condition.order.iter().flat_map(|order| order.iter());
+            let terms = terms.map(|of| Term::of(of).with(condition.operands[of.column].clone()));
+            condition.order.is_some() && accepts(&Vec::from_iter(terms))
+        };
+        Restriction(self.0.extract_if(.., is_accepted).collect())
+    }
+
     /// Moves the conditions below a block. Returns them, and the block with those that stay.
     pub fn below(&self, block: Mfp) -> (Restriction, Mfp) {
         let (moved, kept) = self.split(&|operand| over_input(&block, operand));
@@ -202,15 +251,13 @@ impl Restriction {
         };
         self.0.iter().find_map(|condition| {
             let known = condition.known.as_ref()?;
-            let origin = &known.origin;
-            let operands = condition.operands.iter();
-            let operands = operands.map(|operand| over_input(block, operand));
+            let operands = || condition.operands.iter().map(|e| over_input(block, e));
             let is_same = |(operand, part): (Option<ScalarExpr>, &ScalarExpr)| {
                 operand.is_some_and(|operand| peeled(&operand) == peeled(part))
             };
-            if origin.relation != *id || !operands.zip(&origin.parts).all(is_same) {
-                return None;
-            }
+            let mut origins = known.origins.iter();
+            let origin =
+                origins.find(|of| of.relation == *id && operands().zip(&of.parts).all(is_same))?;
             let own = all_conditions(block)?;
             let others = own.iter().filter(|e| !origin.conditions.contains(e));
             let others = others.map(|e| over_parts(e, &origin.parts));

@@ -9,9 +9,10 @@ use super::pipeline::Pipeline;
 use super::restriction::Restriction;
 use super::spill::spool::Materialized;
 use plan::mfp::Mfp;
-use plan::mir::Mir;
+use plan::mir::{Id, Mir};
 use repr::SqlError;
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 /// The most restrictions under which a value is computed.
@@ -73,6 +74,10 @@ impl<'q> Scope<'q> {
         (binding.computed.borrow().all.is_none()).then_some((value, &binding.outer))
     }
 
+    pub fn is_in_recursion(&self) -> bool {
+        self.bindings().any(|binding| binding.value.is_none())
+    }
+
     pub fn id_max(&self) -> u64 {
         self.bindings().map(|of| of.id).max().unwrap_or(0)
     }
@@ -113,7 +118,7 @@ impl<'q> Query<'q> {
             (None, Some(value)) => {
                 let may_restrict = !only.is_empty()
                     && count < RESTRICTIONS_MAX
-                    && (count == 0 || work <= self.stored_rows(value)? / 2);
+                    && (count == 0 || work <= self.stored_rows(value, &binding.outer)? / 2);
                 if may_restrict {
                     let before = self.runner.work();
                     let rows = self.compute(&binding, value, only)?;
@@ -144,10 +149,24 @@ impl<'q> Query<'q> {
         self.gather(&rows)
     }
 
-    /// The rows of all stored relations that a plan names: about the work of computing it in full.
-    fn stored_rows(&self, plan: &Mir) -> Result<u64, SqlError> {
-        let relations = plan.depends_on().into_iter();
-        let sizes = relations.map(|id| self.env.relations.size(id));
-        Ok(sizes.sum::<Result<u64, _>>()?.max(super::work::CHECK_ROWS))
+    /// The rows of all stored relations behind a plan: about the work of computing it in full.
+    fn stored_rows(&self, plan: &'q Mir, scope: &Scope<'q>) -> Result<u64, SqlError> {
+        let (mut relations, mut waiting) = (BTreeSet::new(), vec![plan]);
+        while let Some(plan) = waiting.pop() {
+            plan.visit(&mut |node| {
+                if let Mir::Get { id, .. } = node
+                    && relations.insert(*id)
+                    && let Id::Local(id) = id
+                {
+                    waiting.extend(scope.pending(*id).map(|(value, _)| value));
+                }
+            });
+        }
+        let size = |id| match id {
+            Id::Global(id) => self.env.relations.size(id),
+            Id::Local(_) => Ok(0),
+        };
+        let rows = relations.into_iter().map(size).sum::<Result<u64, _>>()?;
+        Ok(rows.max(super::work::CHECK_ROWS))
     }
 }

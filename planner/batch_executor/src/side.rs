@@ -2,10 +2,13 @@
 
 use super::access::{Access, Path, Stored, is_usable};
 use super::anti::unarranged;
-use super::expressions::{as_call, conditions, has_padding, over_input, peeled, permuted};
+use super::expressions::{
+    as_call, conditions, has_padding, is_not_null, over_input, peeled, permuted, widened,
+};
 use super::join::Classes;
 use super::join_order::{Order, Side, order};
 use super::pipeline::{Pipeline, RowBuffer, Source};
+use super::probe::Pairing;
 use super::profile::ScanOperators;
 use super::restriction::Restriction;
 use super::spill::spool::Materialized;
@@ -14,13 +17,14 @@ use hashbrown::HashMap;
 use plan::mfp::{Mfp, MfpPlan, MfpScratch};
 use plan::mir::Mir;
 use plan::scalar::ScalarExpr;
+use plan::scalar::widening::Widening;
 use repr::{GlobalId, Row, RowArena, RowList, RowPacker, SqlError};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
 /// Paths with fewer rows are gathered before an order is looked for: then their size is known.
-const SMALL_ROWS: u64 = 1_000;
+const SMALL_ROWS: u64 = 256;
 /// Rows from which the size of others is guessed.
 pub(super) const SAMPLED_ROWS: usize = 128;
 /// The sample of stored relations, by the cost of the best order so far. A few lookups are cheaper than
@@ -29,15 +33,20 @@ pub(super) const SAMPLED_ROWS: usize = 128;
 const SAMPLES: [(f64, usize); 2] = [(2_000.0, SAMPLED_ROWS), (100_000.0, 1024)];
 /// Without a sample, a value that is not unique is taken to occur so often.
 const ROWS_PER_VALUE: f64 = 4.0;
+/// For so many outer rows, the rows of a probe are counted.
+const COUNTED_PROBES: usize = 8;
 /// With [`PathChoice::Indexes`], a scan counts as so much more work than it is.
 const SCAN_PENALTY: f64 = 1e6;
 
 /// One input of a join.
 pub(super) struct Input<'q> {
     pub plan: &'q Mir,
-    /// Its columns among those of all inputs.
+    /// Its place among the inputs, and that of its columns among theirs.
+    pub position: usize,
     pub columns: Range<usize>,
     pub from: From<'q>,
+    /// Conditions that its rows satisfy.
+    pub only: Restriction,
     pub scan: Option<ScanOperators>,
     pub side: Side,
     /// As [`Side::indexes`]: the position of each index, and its leading parts.
@@ -57,12 +66,24 @@ pub(super) enum From<'q> {
 /// A part of an index's key whose value a join knows.
 pub(super) enum IndexPart {
     /// The join makes it equal to something. `member` is over the columns of all inputs.
-    Tied { class: usize, member: ScalarExpr },
+    Tied {
+        class: usize,
+        member: ScalarExpr,
+        /// Set if the member is the part as a wider integer.
+        widening: Option<&'static Widening>,
+    },
     /// The input's own block gives it this value.
     Constant(ScalarExpr),
 }
 
 impl IndexPart {
+    pub fn widening(&self) -> Option<&'static Widening> {
+        match self {
+            IndexPart::Tied { widening, .. } => *widening,
+            IndexPart::Constant(_) => None,
+        }
+    }
+
     fn class(&self) -> Option<usize> {
         match self {
             IndexPart::Tied { class, .. } => Some(*class),
@@ -137,6 +158,7 @@ impl<'q> Query<'q> {
             read_cost: 0.0,
             stored,
             classes: vec![],
+            probes: vec![],
             random_cost: random_cost as f64,
             unique: (0..classes.members.len()).filter(is_unique).collect(),
             indexes: indexes
@@ -146,8 +168,10 @@ impl<'q> Query<'q> {
         };
         let mut input = Input {
             plan,
+            position: at,
             columns,
             from,
+            only: only.clone(),
             scan: self.scan_operators(plan),
             side,
             indexes,
@@ -178,6 +202,10 @@ impl<'q> Query<'q> {
     }
 
     fn from(&mut self, plan: &'q Mir, only: &Restriction) -> Result<From<'q>, SqlError> {
+        if let Some(rows) = self.computed_subquery(plan) {
+            let rows = self.then(rows, only.filter(Mfp::identity(plan.arity())));
+            return self.gathered(rows).map(From::Rows);
+        }
         let (block, base) = Mfp::extract_from(plan);
         if let Some(stored) = Stored::of(base) {
             let block = self.planner.at_this_time(block);
@@ -199,6 +227,10 @@ impl<'q> Query<'q> {
         stored: Stored<'q>,
         block: Mfp,
     ) -> Result<From<'q>, SqlError> {
+        if let Some(rows) = self.kept_rows(stored, &block) {
+            let rows = self.measured(plan, |_| Ok(rows))?;
+            return self.gathered(rows).map(From::Rows);
+        }
         let access = self.planner.access(stored, &conditions(&block))?;
         let stays = match access.path {
             Path::Scan if self.env.paths == PathChoice::Indexes => true,
@@ -230,6 +262,50 @@ impl<'q> Query<'q> {
 }
 
 impl<'q> AccessPlanner<'q> {
+    /// Notes for each stored relation how many rows a probe would read for a row of each other input.
+    /// Only inputs that the filter relates need a probe: equalities alone are lookups by keys.
+    pub fn count_probes(
+        &self,
+        inputs: &mut [Input<'q>],
+        classes: &Classes<'_>,
+        filter: &[ScalarExpr],
+    ) -> Result<(), SqlError> {
+        let mut related = BTreeSet::new();
+        for condition in filter {
+            let input_of = |column| classes.columns.iter().position(|of| of.contains(&column));
+            let read = BTreeSet::from_iter(condition.support().into_iter().filter_map(input_of));
+            if let [left, right] = Vec::from_iter(read)[..] {
+                related.extend([(left, right), (right, left)]);
+            }
+        }
+        for (outer, inner) in related {
+            let From::Relation { stored, block, .. } = &inputs[inner].from else {
+                continue;
+            };
+            let columns = Vec::from_iter(inputs[outer].columns.clone());
+            let pairing = Pairing::new(*stored, block.clone(), classes, inner, &columns, filter);
+            let Some(path) = self.probe_path(&pairing, None)? else {
+                continue;
+            };
+            let sample = match &inputs[outer].from {
+                From::Relation { stored, block, .. } => {
+                    self.sample_stored(stored.id, block, SAMPLED_ROWS)?.rows
+                }
+                From::Rows(rows) => rows.sample(COUNTED_PROBES)?,
+            };
+            let size = inputs[inner].side.scanned;
+            let every = sample.len().div_ceil(COUNTED_PROBES).max(1);
+            // The guess counts as one more row of the sample, which may be empty.
+            let (mut probes, mut found) = (1.0, ROWS_PER_VALUE);
+            for row in sample.iter().step_by(every) {
+                let rows = path.count(&row.unpack(), self.env.ctx)?;
+                (probes, found) = (probes + 1.0, found + rows.map_or(size, |rows| rows as f64));
+            }
+            inputs[inner].side.probes.push((outer, found / probes));
+        }
+        Ok(())
+    }
+
     /// The order in which to join the inputs.
     pub fn join_order(
         &self,
@@ -367,7 +443,8 @@ impl<'q> AccessPlanner<'q> {
             let own = member.and_then(|e| over_input(block, &permuted(e, &|c| c - columns.start)));
             tied.extend(member.zip(own).map(|(member, own)| (class, member, own)));
         }
-        let conditions = conditions(block);
+        let mut conditions = conditions(block);
+        conditions.extend(tied.iter().map(|(_, _, own)| is_not_null(own)));
         let known = |part: &ScalarExpr| {
             let is_part = |e: &ScalarExpr| is_lookup_key(part, e, stored);
             let constant = conditions.iter().find_map(|of| match as_call(of)? {
@@ -376,10 +453,12 @@ impl<'q> AccessPlanner<'q> {
                 }
                 _ => None,
             });
-            let tie = tied.iter().find(|(_, _, own)| is_part(own));
-            let tie = tie.map(|(class, member, _)| IndexPart::Tied {
-                class: *class,
-                member: (*member).clone(),
+            let tie = tied.iter().find_map(|(class, member, own)| {
+                Some(IndexPart::Tied {
+                    widening: lookup_cast(part, own, stored)?,
+                    class: *class,
+                    member: (*member).clone(),
+                })
             });
             tie.or(constant)
         };
@@ -419,9 +498,22 @@ impl<'q> AccessPlanner<'q> {
     }
 }
 
+/// As [`is_lookup_key`], but `e` may also be the part as a wider integer. The result is that cast then.
+pub(super) fn lookup_cast(
+    part: &ScalarExpr,
+    e: &ScalarExpr,
+    stored: Stored<'_>,
+) -> Option<Option<&'static Widening>> {
+    if is_lookup_key(part, e, stored) {
+        return Some(None);
+    }
+    let (narrow, widening) = widened(e)?;
+    is_lookup_key(part, narrow, stored).then_some(Some(widening))
+}
+
 /// Whether canonical values of `e` can be looked up as this part of a key. Those of `char(n)` lack the
 /// trailing blanks that a table's index has.
-pub(super) fn is_lookup_key(part: &ScalarExpr, e: &ScalarExpr, stored: Stored<'_>) -> bool {
+fn is_lookup_key(part: &ScalarExpr, e: &ScalarExpr, stored: Stored<'_>) -> bool {
     let (part, e) = (peeled(part), peeled(e));
     match as_call(part) {
         Some(("key_canonical", [trimmed])) => part == e || peeled(trimmed) == e,

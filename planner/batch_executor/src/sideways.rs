@@ -12,15 +12,15 @@
 //!
 //! The join drops all rows with other keys anyway, so its result is the same.
 
-use super::access::{Path, Stored};
+use super::access::{Access, Path, Stored};
 use super::anti::unarranged;
 use super::expressions::{as_call, conditions, is_constant, over_input, peeled};
 use super::join::Classes;
 use super::keyed::KeyTable;
 use super::pipeline::{Pipeline, RowBuffer};
 use super::restriction::{KeyOrigin, Restriction};
-use super::scope::Scope;
 use super::side::{From, Input};
+use super::subquery_values::has_bounded_rows;
 use super::{AccessPlanner, PathChoice, Query};
 use plan::KnownFunc;
 use plan::mfp::Mfp;
@@ -34,8 +34,18 @@ pub(super) const KEYS_MAX: usize = 10_000;
 const KEY_BYTES_MAX: usize = 1 << 20;
 /// A list of `char(n)` values is not hashed, so each row is compared with all of them.
 const PADDED_KEYS_MAX: usize = 64;
-/// How deep [`has_bounded_rows`] looks: an aggregate without GROUP BY is two unions around a reduction.
-const BOUND_DEPTH_MAX: usize = 6;
+/// Before more rows are read for their keys, an input that would get them is tried without keys: it may
+/// select few rows by itself. The attempt gets the work of that read divided by [`RIVAL_PART`].
+const RIVAL_ROWS_MIN: u64 = 256;
+const RIVAL_PART: u64 = 4;
+
+/// An input of a join that is to be gathered for its keys.
+struct KeySource<'q> {
+    input: usize,
+    stored: Stored<'q>,
+    block: Mfp,
+    access: Access<'q>,
+}
 
 /// Two expressions that a join makes equal: over rows that are known, and over those to be restricted.
 pub(super) struct KeyPair {
@@ -70,29 +80,6 @@ impl KeyPair {
     }
 }
 
-/// Whether the plan is a LIMIT, or an aggregate without GROUP BY. Keys save no work there, but its few
-/// rows restrict the other inputs, so it is computed first.
-fn has_bounded_rows(plan: &Mir, scope: &Scope<'_>, depth: usize) -> bool {
-    let Some(depth) = depth.checked_sub(1) else {
-        return false;
-    };
-    match unarranged(Mfp::base_of(unarranged(plan))) {
-        Mir::Constant { rows, .. } => rows.as_ref().is_ok_and(|rows| rows.len() <= 1),
-        Mir::Reduce { group_key, .. } => group_key.is_empty(),
-        Mir::TopK {
-            group_key, limit, ..
-        } => group_key.is_empty() && limit.is_some(),
-        Mir::Get {
-            id: Id::Local(id), ..
-        } => {
-            (scope.pending(*id)).is_some_and(|(value, outer)| has_bounded_rows(value, outer, depth))
-        }
-        Mir::Negate { input } => has_bounded_rows(input, scope, depth),
-        Mir::Union { inputs } => inputs.iter().all(|of| has_bounded_rows(of, scope, depth)),
-        _ => false,
-    }
-}
-
 /// Whether a filter in the plan compares something with a constant for equality.
 fn selects_by_value(plan: &Mir) -> bool {
     let selects = |e: &ScalarExpr| matches!(as_call(e), Some(("eq" | "any_eq", args)) if args.iter().any(is_constant));
@@ -113,6 +100,7 @@ impl<'q> Query<'q> {
             let input = (!self.is_computed(plan)).then(|| self.input(plan, at, &only[at], classes));
             read.push(input.transpose()?);
         }
+        let mut tried = vec![];
         loop {
             if read.iter().flatten().any(Input::is_empty) {
                 return Ok(None);
@@ -121,8 +109,7 @@ impl<'q> Query<'q> {
             if waiting.is_empty() {
                 return Ok(Some(read.into_iter().flatten().collect()));
             }
-            let is_bounded =
-                |at: &&usize| has_bounded_rows(&plans[**at], &self.scope, BOUND_DEPTH_MAX);
+            let is_bounded = |at: &&usize| has_bounded_rows(&plans[**at], &self.scope);
             if let Some(&next) = waiting.iter().find(is_bounded) {
                 read[next] = Some(self.input(&plans[next], next, &only[next], classes)?);
                 continue;
@@ -136,8 +123,21 @@ impl<'q> Query<'q> {
             let may_scan =
                 !avoids_scans || !unrestricted.iter().any(|at| selects_by_value(&plans[*at]));
             if !unrestricted.is_empty()
-                && self.gather_one(&mut read, &unrestricted, classes, may_scan)?
+                && let Some(source) = self.key_source(&read, &unrestricted, classes, may_scan)?
             {
+                let mut rivals = unrestricted.iter().filter(|at| !tried.contains(*at));
+                let rival = rivals.find(|at| !avoids_scans && self.is_local(&plans[**at]));
+                if let Some(&at) = rival.filter(|_| source.access.rows > RIVAL_ROWS_MIN) {
+                    tried.push(at);
+                    let input = |query: &mut Self| query.input(&plans[at], at, &only[at], classes);
+                    // With keys, the input may not meet the same error.
+                    let rows = self.within_work(source.access.rows / RIVAL_PART, input);
+                    read[at] = rows.ok().flatten();
+                    continue;
+                }
+                let rows = self.read_by(source.stored, source.access, source.block)?;
+                let rows = From::Rows(self.gather(&rows)?);
+                (read[source.input].as_mut().expect("it has been read")).replace(rows);
                 continue;
             }
             let rank = |at: &usize| {
@@ -199,15 +199,20 @@ impl<'q> Query<'q> {
         }
     }
 
-    /// Gathers a stored relation of which few rows are left, and returns whether there was one. It is
-    /// scanned for that only if it can then restrict an input that has no keys yet.
-    fn gather_one(
-        &mut self,
-        read: &mut [Option<Input<'q>>],
+    /// Whether the plan names no relation on another node.
+    fn is_local(&self, plan: &Mir) -> bool {
+        (plan.depends_on().into_iter()).all(|id| !self.env.relations.is_remote(id))
+    }
+
+    /// A stored relation of which few rows are left. It is scanned for these only if it can then
+    /// restrict an input that has no keys yet.
+    fn key_source(
+        &self,
+        read: &[Option<Input<'q>>],
         unrestricted: &[usize],
         classes: &Classes<'_>,
         may_scan: bool,
-    ) -> Result<bool, SqlError> {
+    ) -> Result<Option<KeySource<'q>>, SqlError> {
         for at in 0..read.len() {
             let Some(From::Relation { stored, block, .. }) = read[at].as_ref().map(|of| &of.from)
             else {
@@ -223,14 +228,15 @@ impl<'q> Query<'q> {
             if access.rows <= KEYS_MAX as u64
                 || unrestricted.iter().any(is_tied) && self.planner.keeps_few(stored, &block)?
             {
-                let rows = self.read_by(stored, access, block)?;
-                let rows = self.gather(&rows)?;
-                let input = read[at].as_mut().expect("it has been read");
-                input.replace(From::Rows(rows));
-                return Ok(true);
+                return Ok(Some(KeySource {
+                    input: at,
+                    stored,
+                    block,
+                    access,
+                }));
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
     /// The inputs with few rows that the join ties to this one.
@@ -239,12 +245,12 @@ impl<'q> Query<'q> {
         of: usize,
         read: &'r [Option<Input<'q>>],
         classes: &'r Classes<'_>,
-    ) -> impl Iterator<Item = (usize, &'q Mir, &'r RowBuffer)> {
+    ) -> impl Iterator<Item = (&'r Input<'q>, &'r RowBuffer)> {
         read.iter().enumerate().filter_map(move |(at, input)| {
             let input = input.as_ref()?;
             let rows = self.inspectable(&input.from)?;
             let is_source = rows.rows.len() <= KEYS_MAX && classes.pairs(at, of).next().is_some();
-            is_source.then_some((at, input.plan, rows))
+            is_source.then_some((input, rows))
         })
     }
 
@@ -255,11 +261,11 @@ impl<'q> Query<'q> {
         classes: &Classes<'_>,
     ) -> Restriction {
         let mut only = Restriction::NONE;
-        for (at, plan, rows) in self.key_sources(of, read, classes) {
-            let pairs = classes.pairs(at, of);
+        for (input, rows) in self.key_sources(of, read, classes) {
+            let pairs = classes.pairs(input.position, of);
             let pairs = pairs.map(|(known, restricted)| KeyPair::new(&known, &restricted));
-            let (block, base) = Mfp::extract_from(plan);
-            let origin = (base, &self.planner.at_this_time(block));
+            let (block, base) = Mfp::extract_from(input.plan);
+            let origin = (base, &self.planner.at_this_time(block), &input.only);
             let types = &classes.types[classes.columns[of].clone()];
             only.extend(self.keys_of(rows, origin, pairs.collect(), types));
         }
@@ -267,11 +273,11 @@ impl<'q> Query<'q> {
     }
 
     /// Restricts a plan with these column types to the keys of some rows, which have come out of a
-    /// block over `base`.
+    /// block over `base` and satisfy `known`.
     pub fn keys_of(
         &self,
         rows: &RowBuffer,
-        (base, block): (&Mir, &Mfp),
+        (base, block, known): (&Mir, &Mfp, &Restriction),
         mut pairs: Vec<KeyPair>,
         types: &[ColumnType],
     ) -> Restriction {
@@ -314,7 +320,9 @@ impl<'q> Query<'q> {
         let parts = pairs.iter().map(|pair| &pair.restricted);
         let parts = parts.map(|part| (part.clone(), part.typ(types).ty));
         let mut only = Restriction::NONE;
-        only.push_keys(parts.collect(), keys, origin());
+        let mut origins = known.origins_of(&Vec::from_iter(pairs.iter().map(|of| &of.known)));
+        origins.extend(origin());
+        only.push_keys(parts.collect(), keys, origins);
         only
     }
 }

@@ -3,6 +3,8 @@
 //! Rows that do not fit in memory are sorted on disk. Each partition must still fit, because frames
 //! need random access to it.
 
+pub(super) mod first_rows;
+
 use super::memory::Reservation;
 use super::pipeline::{Pipeline, RowBuffer};
 use super::spill::sort::{SortOrder, Sorter, compare_rows};

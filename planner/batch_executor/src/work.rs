@@ -8,8 +8,10 @@ use repr::{SqlError, SqlState};
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// How many rows a pipeline handles between two checks. No attempt is given less work than this.
+/// How many rows a pipeline handles between two checks, at most.
 pub(super) const CHECK_ROWS: u64 = 1024;
+/// No attempt is given less work than this.
+const ATTEMPT_ROWS_MIN: u64 = 128;
 
 /// The error of a query that exceeds [`Limits::work_rows_max`](crate::Limits::work_rows_max).
 pub fn out_of_work() -> SqlError {
@@ -66,7 +68,14 @@ impl<'q> Runner<'q> {
         Ticks {
             runner: *self,
             rows: 0,
+            check_at: self.rows_to_check(),
         }
+    }
+
+    /// The rows after which the current attempt is over, or the next check is due.
+    fn rows_to_check(&self) -> u64 {
+        let left = (self.work.rows_max.load(Relaxed)).saturating_sub(self.work());
+        left.saturating_add(1).min(CHECK_ROWS)
     }
 }
 
@@ -74,16 +83,19 @@ impl<'q> Runner<'q> {
 pub(super) struct Ticks<'q> {
     runner: Runner<'q>,
     rows: u64,
+    check_at: u64,
 }
 
 impl Ticks<'_> {
     #[inline]
     pub fn tick(&mut self) -> Result<(), SqlError> {
         self.rows += 1;
-        if self.rows < CHECK_ROWS {
+        if self.rows < self.check_at {
             return Ok(());
         }
-        self.runner.spend(std::mem::take(&mut self.rows))
+        self.runner.spend(std::mem::take(&mut self.rows))?;
+        self.check_at = self.runner.rows_to_check();
+        Ok(())
     }
 }
 
@@ -104,7 +116,10 @@ impl Query<'_> {
         attempt: impl FnOnce(&mut Self) -> Result<T, SqlError>,
     ) -> Result<Option<T>, SqlError> {
         let work = self.runner.work;
-        let rows_max = self.runner.work().saturating_add(rows.max(CHECK_ROWS));
+        let rows_max = self
+            .runner
+            .work()
+            .saturating_add(rows.max(ATTEMPT_ROWS_MIN));
         let outer = work.rows_max.fetch_min(rows_max, Relaxed);
         let result = attempt(self);
         work.rows_max.store(outer, Relaxed);

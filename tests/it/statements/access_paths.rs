@@ -87,6 +87,20 @@ const SELECTIVE: &[&str] = &[
      where id > 300 order by id limit 10",
     "select id, (select o.id from orders o where o.id <= c.id * 3 order by o.id desc limit 1)
      from customers c where id between 900 and 910 order by 1",
+    // Any value that is fixed when a scan opens can bound it.
+    "select id from orders where at < now() - interval '1000 years'",
+    "select id from orders where at > (select max(at) - interval '5 min' from orders) order by 1",
+    "select id from customers where doc ?| array['k7', 'k70'] order by 1",
+    "select id from customers where doc ?& array['k7', 'tag']",
+    "select o.id from customers c join orders o on o.id between c.id and c.id + 3 where c.id < 4 order by 1",
+    "select o.id from customers c join orders o on o.id = any (c.tags) where c.id < 4 order by 1",
+    "select b.id from customers a join customers b on b.tags && a.tags where a.id = 7 order by 1",
+    // LIMIT stops the operators below it.
+    "select id, row_number() over (order by id) from orders order by id limit 5",
+    "select id from orders order by at fetch first 5 rows with ties",
+    "select count(*) from orders where id in (select id from orders order by at limit 10)",
+    "select c.id, (select json_agg(id order by id) from orders where customer = c.id) from customers c
+     order by id limit 10",
 ];
 
 const UNSELECTIVE: &[&str] = &[
