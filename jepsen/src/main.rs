@@ -10,7 +10,8 @@
 //!
 //! `interleave` breaks nothing: it runs small transactions in every order of their steps.
 //! Nor does `false-conflicts`, which counts the blocks that fail although their reads still hold.
-//! `routines` compares random functions, procedures and triggers with PostgreSQL's.
+//! `routines` compares random functions, procedures and triggers with PostgreSQL's, and `cliffs` the rows
+//! that random queries read.
 //!
 //! Every run prints its seed and the arguments that replay it, and ends with exit status 0 only if
 //! everything was checked and held.
@@ -26,6 +27,7 @@ macro_rules! say {
 
 mod access_path;
 mod cancel;
+mod cliffs;
 mod deployment;
 mod endpoint;
 mod failover;
@@ -119,6 +121,9 @@ enum Command {
     /// Random indexed queries beside random writes: a block must fail if its answer has changed,
     /// and overall no more often than in PostgreSQL.
     FalseConflicts(false_conflicts::Options),
+    /// Random selective queries over random indexes: hardly any may read far more rows than in
+    /// PostgreSQL.
+    Cliffs(cliffs::Options),
 }
 
 #[tokio::main]
@@ -168,6 +173,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Random(options) => random::run(&options).await,
         Command::Routines(options) => routines::run(&options).await,
         Command::Interleave(options) => interleave::run(&options).await,
+        Command::Cliffs(options) => cliffs::run(&options).await,
         Command::FalseConflicts(options) => false_conflicts::run(&options).await,
     }?;
     Ok(ExitCode::SUCCESS)

@@ -6,6 +6,7 @@
 
 mod literals;
 mod queries;
+mod recorded;
 mod schema;
 mod servers;
 
@@ -60,6 +61,15 @@ pub struct Options {
     /// How often each query is timed. A slow query gets fewer rounds.
     #[arg(long, default_value_t = 101)]
     rounds: usize,
+    /// Asks the recorded statements of four ORMs instead, on their own schema.
+    #[arg(long)]
+    recorded: bool,
+}
+
+impl Options {
+    fn is_chosen(&self, name: &str) -> bool {
+        self.only.is_empty() || self.only.iter().any(|text| name.contains(text))
+    }
 }
 
 /// The medians of one query, in milliseconds.
@@ -71,8 +81,10 @@ struct Timing {
 }
 
 pub async fn run(options: &Options) -> Result<()> {
-    let is_named = |query: &Query| options.only.iter().any(|text| query.name().contains(text));
-    let is_chosen = |query: &&Query| options.only.is_empty() || is_named(query);
+    if options.recorded {
+        return recorded::run(options).await;
+    }
+    let is_chosen = |query: &&Query| options.is_chosen(query.name());
     let queries: Vec<&Query> = QUERIES.iter().filter(is_chosen).collect();
     ensure!(
         options.rounds > 0 && !queries.is_empty(),

@@ -29,6 +29,7 @@ pub mod replicas;
 pub mod s3;
 pub mod server;
 pub mod sql;
+pub mod text_values;
 pub mod watchdog;
 pub mod wire;
 
