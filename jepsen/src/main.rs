@@ -11,7 +11,7 @@
 //! `interleave` breaks nothing: it runs small transactions in every order of their steps.
 //! Nor does `false-conflicts`, which counts the blocks that fail although their reads still hold.
 //! `routines` compares random functions, procedures and triggers with PostgreSQL's, and `cliffs` the rows
-//! that random queries read.
+//! that random queries read. `matching` checks the views that answer queries which do not name them.
 //!
 //! Every run prints its seed and the arguments that replay it, and ends with exit status 0 only if
 //! everything was checked and held.
@@ -36,6 +36,7 @@ mod flip;
 mod history;
 mod interleave;
 mod kill9;
+mod matching;
 mod mesh;
 mod migrations;
 mod notice_client;
@@ -124,6 +125,8 @@ enum Command {
     /// Random selective queries over random indexes: hardly any may read far more rows than in
     /// PostgreSQL.
     Cliffs(cliffs::Options),
+    /// Compare the answers of matched views with those of the tables, for random queries and near misses.
+    Matching(matching::Options),
 }
 
 #[tokio::main]
@@ -173,6 +176,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Random(options) => random::run(&options).await,
         Command::Routines(options) => routines::run(&options).await,
         Command::Interleave(options) => interleave::run(&options).await,
+        Command::Matching(options) => matching::run(&options).await,
         Command::Cliffs(options) => cliffs::run(&options).await,
         Command::FalseConflicts(options) => false_conflicts::run(&options).await,
     }?;

@@ -6,6 +6,7 @@
 
 pub(crate) mod access;
 mod admin;
+pub mod advice;
 pub mod connector;
 pub(crate) mod copy;
 pub mod ddl;
@@ -42,7 +43,7 @@ pub use definition::stored::{
 pub use dml::locked::{LockWait, LockedKey, LockedRows, LockedTable};
 pub use dml::random_defaults::{RandomDefault, with_random_defaults};
 pub use dml::session_relations::{
-    CHECKED_ROWS, NEW_ROWS, OLD_ROWS, PAIRS, WRITTEN_ROWS, is_session_relation,
+    CHECKED_ROWS, NEW_ROWS, OLD_ROWS, PAIRS, WRITTEN_ROWS, changed_rows, is_session_relation,
 };
 pub use row_steps::{RowRange, RowStep, RowSteps};
 pub use show::create_sql;

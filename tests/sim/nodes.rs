@@ -365,6 +365,8 @@ impl Sim {
         spawn("leadership", Box::pin(move_leaders));
         let args = StartArgs {
             data_dir: Some("/data".into()),
+            // The checks compare views with their queries.
+            no_view_matching: true,
             ..StartArgs::default()
         };
         let (adapter, forget) = Adapter::new(

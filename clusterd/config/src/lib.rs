@@ -231,6 +231,10 @@ pub struct StartArgs {
     /// and no other node can confirm it: for a single node that was off for so long.
     #[arg(long, env = "CLUSTERD_TRUST_CLOCK", help_heading = MESH)]
     pub trust_clock: bool,
+    /// Let no view answer a query that does not name it, unless a role, a database or a session sets
+    /// clusterd.view_matching.
+    #[arg(long, env = "CLUSTERD_NO_VIEW_MATCHING", help_heading = NODE)]
+    pub no_view_matching: bool,
     /// For tests: allows POST /faults on the HTTP port to delay and drop messages between nodes,
     /// and to falsify this node's clock.
     #[arg(long, env = "CLUSTERD_FAULT_INJECTION", hide = true)]
@@ -359,6 +363,8 @@ pub struct Config {
     pub insecure: bool,
     #[serde(skip_serializing_if = "is_false")]
     pub trust_clock: bool,
+    #[serde(skip_serializing_if = "is_false")]
+    pub no_view_matching: bool,
     #[serde(skip_serializing_if = "is_false")]
     pub fault_injection: bool,
 }
@@ -492,6 +498,7 @@ impl StartArgs {
             hold_level: self.hold_level.or(file.hold_level),
             insecure: self.insecure || file.insecure,
             trust_clock: self.trust_clock || file.trust_clock,
+            no_view_matching: self.no_view_matching || file.no_view_matching,
             fault_injection: self.fault_injection || file.fault_injection,
         };
         config.check()?;

@@ -7,6 +7,7 @@
 
 pub mod authorize;
 pub mod compile;
+mod matching;
 pub mod named;
 pub mod params;
 pub mod settings;
@@ -14,7 +15,7 @@ pub mod settings;
 use crate::transaction::snapshot::{barrier_point, known_point, planning_point};
 use authorize::{AuthorizationPhase, check_cluster};
 use catalog::Catalog;
-use compile::{CompileOptions, compile};
+use compile::{CompileOptions, Skipped, compile};
 use optimizer::optimize::{Execution, SelectPath};
 use plan::memory::Reservation;
 use planner::plans::{ControlPlan, QueryPlan, SelectPlan};
@@ -188,7 +189,11 @@ impl Preparer<'_> {
         );
         let compile = |values: &StatementValues<'_>| -> Result<Compiled> {
             let plan = Plan::Query(QueryPlan::Select(plan.clone()));
-            let (compiled, _) = compile(plan, values, options, skipped.clone())?;
+            let skipped = Skipped {
+                exports: skipped.clone(),
+                ..Skipped::default()
+            };
+            let (compiled, _) = compile(plan, values, options, skipped)?;
             check_cluster(&compiled, values.view)?;
             Ok(compiled)
         };
@@ -219,7 +224,10 @@ impl Preparer<'_> {
             Sources::Any | Sources::AfterWrites => (self.attempt.context.execution(), false),
             Sources::Tables => (Execution::Interpreter, true),
         };
+        // Descriptions of views are shared, and must not see a transaction's own DDL.
+        let has_ddl = !self.attempt.txn.catalog_changes().ops().is_empty();
         CompileOptions {
+            view_matching: (!has_ddl).then(|| self.attempt.context.view_matching()),
             execution,
             inline_materialized,
             transient: self.attempt.adapter.transient_id(),
@@ -228,15 +236,29 @@ impl Preparer<'_> {
     }
 
     /// The arrangements that a plan must not read.
-    fn skipped(self, sources: Sources, point: &ReadPoint) -> BTreeSet<GlobalId> {
+    fn skipped(self, sources: Sources, point: &ReadPoint) -> Skipped {
         if sources != Sources::AfterWrites {
-            return BTreeSet::new();
+            return Skipped::default();
         }
         let catalog = self.attempt.txn.snapshot().view(point).0.catalog();
-        let exports = catalog.items.maintained().map(|item| item.id);
-        exports
-            .filter(|id| self.lacks_own_writes(*id, point))
-            .collect()
+        let outdated =
+            (catalog.items.maintained()).filter(|of| self.lacks_own_writes(of.id, point));
+        let outdated = Vec::from_iter(outdated);
+        let shards = outdated
+            .iter()
+            .filter_map(|of| of.plan())
+            .flat_map(|plan| &plan.shards);
+        Skipped {
+            written: shards
+                .copied()
+                .filter(|of| self.is_written(*of, point))
+                .collect(),
+            exports: outdated.iter().map(|item| item.id).collect(),
+        }
+    }
+
+    fn is_written(self, shard: ShardId, point: &ReadPoint) -> bool {
+        self.attempt.txn.has_own(&[shard].into(), point)
     }
 
     /// Dataflows do not see uncommitted writes.
@@ -265,7 +287,11 @@ impl Preparer<'_> {
     ) -> Result<P> {
         for sources in [Sources::Any, Sources::AfterWrites] {
             let planned = plan(sources)?;
-            if !self.misses_own_writes(compiled(&planned), point) {
+            // Its view plans can be made to see the writes, too.
+            let has_outdated_views = sources == Sources::Any
+                && matches!(compiled(&planned), Compiled::Select(select)
+                    if select.view_plans.plans.iter().any(|of| self.attempt.txn.has_own(&of.shards, point)));
+            if !has_outdated_views && !self.misses_own_writes(compiled(&planned), point) {
                 return Ok(planned);
             }
         }
@@ -276,7 +302,7 @@ impl Preparer<'_> {
     fn after_writes(self, usual: &Prepared, point: &ReadPoint) -> Result<Arc<Prepared>> {
         let mut written = BTreeSet::new();
         usual.compiled.any_query(&mut |exec| {
-            let is_own = |shard: &&ShardId| self.attempt.txn.has_own(&[**shard].into(), point);
+            let is_own = |shard: &&ShardId| self.is_written(**shard, point);
             written.extend(exec.shards.iter().filter(is_own));
             false
         });

@@ -2,6 +2,7 @@
 //! sorts, limits and projects them.
 
 pub mod advance;
+pub mod advice;
 pub mod analyze;
 mod arranged;
 mod calls;
@@ -21,6 +22,7 @@ mod run;
 mod spill;
 mod table_index;
 pub mod view;
+pub mod view_plan;
 pub mod written;
 
 use crate::prepare::compile::evaluate_constant;
@@ -63,6 +65,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use syntax::ast::SnapshotId;
 use view::{TableView, columns_changed};
+use view_plan::MatchedQuery;
 
 /// A table with more rows than this is sent to the client while it is scanned.
 const STREAMED_ROWS_MIN: u64 = 10_000;
@@ -70,6 +73,7 @@ const STREAMED_ROWS_MIN: u64 = 10_000;
 type Rows = Vec<(Row, Diff)>;
 
 /// Limits for each step of a query that is computed on this node.
+#[derive(Clone)]
 pub(crate) struct Budget {
     pub rows_max: usize,
     pub bytes_max: usize,
@@ -82,6 +86,8 @@ pub(crate) struct Budget {
     pub fetch_rows: Option<u64>,
     /// See [`batch_executor::Limits::work_rows_max`].
     pub work_rows_max: u64,
+    /// If not, the caller records the reads of another plan with the same rows.
+    pub records_reads: bool,
 }
 
 /// When the rows of a query are computed while they are sent.
@@ -100,6 +106,7 @@ const ANY_ANSWER: Budget = Budget {
     recorder: None,
     fetch_rows: None,
     work_rows_max: u64::MAX,
+    records_reads: true,
 };
 
 /// For the rows of a table that could as well be computed while they are sent.
@@ -111,6 +118,7 @@ const BEFORE_STREAMING: Budget = Budget {
     recorder: None,
     fetch_rows: None,
     work_rows_max: u64::MAX,
+    records_reads: true,
 };
 
 /// Limits for queries that are computed here because their CLUSTER is unreachable. The interpreter
@@ -124,6 +132,7 @@ const WITHOUT_CLUSTER: Budget = Budget {
     recorder: None,
     fetch_rows: None,
     work_rows_max: u64::MAX,
+    records_reads: true,
 };
 
 /// For an answer that need not be in memory, unless locks or calls work on its rows.
@@ -211,6 +220,7 @@ pub async fn select_set(
 fn one_by_one(txn: &Transaction, select: &CompiledSelect, point: &ReadPoint) -> Option<OneByOne> {
     let CompiledSelect {
         exec,
+        view_plans: _,
         limit: None,
         offset: None,
         as_of: None,
@@ -403,6 +413,19 @@ async fn budgeted_answer(
     if let Some(locked) = select.effects.iter().find_map(Effect::locked_rows) {
         let rows = locked::select_locked(attempt, select, locked, finishing, params, point, budget);
         return Box::pin(rows).await.map(Answer::Memory);
+    }
+    if let Some(plan) = view_plan::usable(attempt, select, finishing, params, point, budget) {
+        let query = MatchedQuery {
+            select,
+            plan,
+            finishing,
+            params,
+            point,
+            budget,
+        };
+        if let Some(rows) = Box::pin(query.rows(attempt)).await? {
+            return Ok(Answer::Memory(rows));
+        }
     }
     let rows = finished_rows(attempt, exec, finishing, params, point, ts, budget).await?;
     if let Some(steps) = select.effects.iter().find_map(Effect::row_steps) {
@@ -727,6 +750,17 @@ fn may_fit_a_cluster(
         && !txn.has_own(&exec.shards, point)
 }
 
+fn bind(
+    attempt: &Attempt<'_>,
+    exec: &SelectExec,
+    params: &Params,
+    ts: Timestamp,
+) -> Result<BoundSelect> {
+    let mut bound = exec.bind(params, &attempt.context.eval)?;
+    bound.fix_time(ts);
+    Ok(bound)
+}
+
 /// Binds the parameters of a plan, and records what it reads.
 pub(crate) fn bind_reads(
     attempt: &mut Attempt<'_>,
@@ -735,8 +769,7 @@ pub(crate) fn bind_reads(
     point: &ReadPoint,
     as_of: Option<Timestamp>,
 ) -> Result<BoundSelect, Failure> {
-    let mut bound = exec.bind(params, &attempt.context.eval)?;
-    bound.fix_time(as_of.unwrap_or(point.ts));
+    let bound = bind(attempt, exec, params, as_of.unwrap_or(point.ts))?;
     read_set::remember_reads(attempt.txn, exec, &bound.path, params, point);
     check_queues(attempt.adapter, attempt.txn)?;
     Ok(bound)

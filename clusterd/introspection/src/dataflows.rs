@@ -58,6 +58,13 @@ pub fn cost_notices(catalog: &Catalog, item: &Item) -> Vec<Notice> {
     kinds.into_iter().map(notice).collect()
 }
 
+/// The same for a dataflow that belongs to no object yet.
+pub fn cost_descriptions(catalog: &Catalog, dataflow: &Dataflow) -> Vec<String> {
+    let kinds = BTreeSet::from_iter(costs(catalog, dataflow).into_values());
+    let describe = |cost: Cost| format!("Updates may be slow: {}.", cost.description());
+    kinds.into_iter().map(describe).collect()
+}
+
 /// Names of catalog objects, as shown in plans.
 pub struct CatalogNames<'a>(pub &'a Catalog);
 

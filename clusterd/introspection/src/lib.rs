@@ -25,6 +25,7 @@ pub mod statements;
 mod storage;
 mod time_zones;
 mod view_errors;
+mod view_matching;
 
 use catalog::{Catalog, SequencePosition};
 use plan::scalar::catalog_fns::CatalogFns;
@@ -42,9 +43,12 @@ use state::State;
 use std::sync::Arc;
 use system_catalog::BuiltinCtx;
 use system_catalog::table::Table;
+pub use view_matching::shows_advice;
 
 /// Relations that [show activity](shows_activity), besides statistics and statuses.
-const ACTIVITY_RELATIONS: [&str; 24] = [
+const ACTIVITY_RELATIONS: [&str; 26] = [
+    "mz_view_advice",
+    "mz_view_usage",
     "mz_wallclock_global_lag",
     "mz_cluster_replica_status_history",
     "mz_pooled_replicas",
@@ -151,6 +155,8 @@ fn node_rows(
         "mz_view_storage" => storage::views(attempt.adapter.env(), attempt.reports(), &mut table),
         "mz_node_storage" => storage::nodes(attempt.reports(), &mut table),
         "mz_view_errors" => view_errors::rows(attempt.reports(), catalog, &mut table),
+        "mz_view_advice" => view_matching::advice(attempt.reports(), &mut table),
+        "mz_view_usage" => view_matching::usage(attempt, catalog, &mut table),
         "mz_events" => events::events(attempt, &mut table)?,
         "mz_metrics_history" => metrics::history(attempt.reports(), &mut table),
         "mz_node_round_trips" => metrics::round_trips(attempt.reports(), &mut table),

@@ -62,6 +62,7 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
         mut lags,
         locks,
         starts,
+        view_usage,
         ..,
     ) = tokio::join!(
         when(
@@ -110,6 +111,10 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
             collect(adapter, MonitorCall::TransactionStarts)
         ),
         when(
+            reads(&["mz_view_usage"]),
+            collect(adapter, MonitorCall::ViewUsage)
+        ),
+        when(
             reads(&["mz_frontiers", "mz_cluster_leaders", "mz_replica_statuses"]),
             clusters.refresh_leader_reports()
         ),
@@ -154,6 +159,8 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
         locks,
         transaction_starts: starts.into_iter().map(|(_, start)| start).collect(),
         view_errors: vec![],
+        view_usage,
+        view_advice: vec![],
     }
 }
 

@@ -8,6 +8,7 @@
 pub mod backup;
 pub mod fair;
 pub mod lease;
+pub mod matched_views;
 pub mod notification_hub;
 mod own_commits;
 pub mod plan_cache;
@@ -38,6 +39,7 @@ use fair::FairQueues;
 use host::metrics::{Histogram, IntCounter, SECONDS_BUCKETS, counter, histogram};
 use host::{BoxFuture, Host};
 use lease::Leases;
+use matched_views::MatchedViews;
 use mesh::{Message, Refusal, Request, Transport};
 use node::env::Env;
 use node::env::commit::Committer;
@@ -145,6 +147,7 @@ pub struct Adapter {
     neighbours: Arc<Neighbours>,
     keys: OnceLock<Arc<KeyManager>>,
     plans: PlanCache,
+    matched_views: MatchedViews,
     system_relations: ReusedRelations,
     exported: Mutex<BTreeMap<SnapshotId, ReadPoint>>,
     started_at: PgTimestamp,
@@ -258,6 +261,7 @@ impl Adapter {
             notification_hub,
             backups: Backups::default(),
             monitor: Monitor::default(),
+            matched_views: MatchedViews::default(),
             metrics: Metrics {
                 fetch_rounds: counter(
                     "clusterd_query_fetch_rounds_total",
@@ -427,6 +431,10 @@ impl Adapter {
     }
 
     #[inline]
+    pub fn matched_views(&self) -> &MatchedViews {
+        &self.matched_views
+    }
+
     pub fn monitor(&self) -> &Monitor {
         &self.monitor
     }

@@ -4,6 +4,7 @@ mod catalog_reads;
 
 use crate::settings::Settings;
 use crate::statement::session_params::SessionParamCache;
+use crate::statement::view_plans::ViewMatching;
 use catalog::Catalog;
 use catalog::session::Session;
 use optimizer::optimize::Execution;
@@ -204,6 +205,19 @@ impl Context {
             "interpreter" => Execution::Interpreter,
             "dataflow" => Execution::Dataflow,
             _ => Execution::Auto,
+        }
+    }
+
+    /// The search path as it was set.
+    pub fn path_setting(&self) -> &[String] {
+        &self.search_path
+    }
+
+    pub fn view_matching(&self) -> ViewMatching {
+        match self.settings.known("clusterd.view_matching") {
+            "off" => ViewMatching::Off,
+            "always" => ViewMatching::Always,
+            _ => ViewMatching::IfCheaper,
         }
     }
 

@@ -186,6 +186,9 @@ impl Session {
         }
         let mut settings = Settings::new(&start.user).with_connection(start.port, start.tcp);
         settings.set_superuser(role.superuser, false);
+        if adapter.config().no_view_matching {
+            settings.set_base("clusterd.view_matching", "off")?;
+        }
         let claims = if let login::Proof::Jwt(proof) = &login.proof {
             Some(&proof.claims)
         } else {

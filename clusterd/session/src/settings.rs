@@ -358,6 +358,19 @@ static SETTINGS: &[SettingDef] = &[
         "Whether a SERIALIZABLE transaction on a node without a majority reads that node's state, with a warning, instead of failing."
     ),
     setting!(
+        "clusterd.view_matching",
+        "on",
+        Kind::Words(&[
+            ("on", "on"),
+            ("true", "on"),
+            ("off", "off"),
+            ("false", "off"),
+            ("always", "always")
+        ]),
+        false,
+        "Whether views answer queries that do not name them; always waits for a view, whatever the tables would cost."
+    ),
+    setting!(
         "current_object_missing_warnings",
         "on",
         Kind::Bool,

@@ -18,3 +18,4 @@ pub mod session_params;
 pub mod subscription;
 pub mod values;
 pub mod values_row;
+pub mod view_plans;

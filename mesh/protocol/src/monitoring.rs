@@ -2,7 +2,7 @@
 //! observed.
 
 use parts::PartId;
-use repr::{ClusterId, DatabaseId, GlobalId, NodeId, PgTimestamp, RoleId};
+use repr::{ClusterId, DatabaseId, GlobalId, NodeId, PgTimestamp, RoleId, SqlType};
 use serde::{Deserialize, Serialize};
 use state::NodeStatus;
 use std::net::SocketAddr;
@@ -36,6 +36,36 @@ pub enum MonitorCall {
     Expiry,
     /// The answer is a list of [`WriteReport`]. Older nodes refuse it.
     Writes,
+    /// The answer is a list of [`ViewUsageReport`]. Older nodes refuse it.
+    ViewUsage,
+    /// The answer is a list of [`CostlyQuery`]. Older nodes refuse it.
+    CostlyQueries,
+}
+
+/// How a view has served the queries of one node that do not name it.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ViewUsageReport {
+    pub view: GlobalId,
+    pub answers: u64,
+    /// The queries that have read the tables after the view had failed or kept them waiting.
+    pub failures: u64,
+}
+
+/// One of the aggregating queries that have taken the most time on a node.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct CostlyQuery {
+    pub key: StatementKey,
+    pub total_ns: u64,
+    pub example: QueryExample,
+}
+
+/// The text of one execution of a query, with all that is needed to plan it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct QueryExample {
+    pub text: String,
+    /// The types that were declared for its parameters.
+    pub declared: Vec<Option<SqlType>>,
+    pub search_path: Vec<String>,
 }
 
 /// The writes of one CLUSTER on one node. Rates are averages over the last few seconds.

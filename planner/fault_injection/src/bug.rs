@@ -345,4 +345,28 @@ bugs! {
     RoutinePlansSharedByRoles = "h187",
     /// Expiry fires triggers as a superuser.
     ExpiryFiresAsSuperuser = "h187e",
+    /// A view answers a query that lacks one of its conditions.
+    MatchIgnoresCondition = "h188",
+    /// The same for its HAVING clause.
+    MatchIgnoresHaving = "h188h",
+    /// A query without GROUP BY gets no row if the view has no group for it.
+    MatchLosesEmptyCount = "h189",
+    /// The distinct counts of a view's groups are added up.
+    DistinctCountRollsUp = "h189d",
+    /// A matched view answers for any value of a parameter.
+    ViewGuardIgnored = "h190",
+    /// The same for any time zone.
+    ViewZoneIgnored = "h190z",
+    /// A matched view shows the rows that a policy hides.
+    MatchDropsBarrier = "h191",
+    /// The error of a matched view reaches the client.
+    MatchedViewFailsQuery = "h192",
+    /// A commit does not check the reads of a query that a view has answered.
+    MatchedReadsUnchecked = "h193",
+    /// The change of a join pairs the changes of both inputs twice.
+    DeltaJoinsNewRows = "h194",
+    /// An adjusted group stays when the transaction has deleted all its rows.
+    EmptyGroupStays = "h194e",
+    /// An adjusted sum keeps the scale of a deleted value.
+    AdjustedSumKeepsScale = "h194s",
 }

@@ -605,6 +605,10 @@ pub(super) const MZ_INTERNAL: &str = "
     node_id int8, peer_id int8, round_trip_seconds float8?
 12431 r mz_slow_links since 4
     node_id int8, peer_id int8, round_trip_seconds float8, remedy text
+12433 r mz_view_usage since 4
+    object_id text, name text, uses int8, failures int8
+12434 r mz_view_advice since 4
+    userid oid, queryid int8, advice text, rows_per_group float8, notices text?
 12277 r mz_session_activity since 2
     pid int4, node_id int8, waiting_for text?
 12278 r mz_object_lag since 2

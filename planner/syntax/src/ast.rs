@@ -832,6 +832,8 @@ pub enum ExplainStage {
     Optimized,
     Physical,
     Timestamp,
+    /// The materialized views that would serve the query.
+    Advice,
     /// The physical plan, with measurements.
     Analyze(AnalyzeOptions),
 }

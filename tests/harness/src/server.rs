@@ -73,6 +73,8 @@ impl Launch {
                 ("CLUSTERD_MEMORY_LIMIT".to_owned(), MEMORY_LIMIT.to_owned()),
                 // Killed servers would leave their sockets in /tmp.
                 ("CLUSTERD_SOCKET_DIR".to_owned(), "none".to_owned()),
+                // A view could not differ from its query, if it answered that. Older releases ignore this.
+                ("CLUSTERD_NO_VIEW_MATCHING".to_owned(), "true".to_owned()),
             ],
             wrapper: Vec::new(),
             ready_within: READY_WITHIN,

@@ -1,6 +1,7 @@
 //! Compiles a parsed statement into an optimized plan with parameters, which can be executed
 //! repeatedly.
 
+use super::matching::{ViewPlanner, has_views};
 use catalog::Catalog;
 use catalog::triggers::Event;
 use fault_injection::Bug;
@@ -15,7 +16,7 @@ use planner::mir::time::reads_time;
 use planner::plans::MergeKind;
 use planner::plans::PolicyCheck;
 use planner::plans::{
-    ConflictPlan, Effect, QueryPlan, RecursionPlan, Returning, WritePlan, WrittenPlan,
+    ConflictPlan, Effect, QueryPlan, RecursionPlan, Returning, SelectPlan, WritePlan, WrittenPlan,
 };
 use planner::routine::trigger::TableTriggers;
 use planner::statement::rights::Authorizer;
@@ -23,7 +24,7 @@ use planner::statement::stages::{self, Stage};
 use planner::statement::{RowRules, SequenceCalls, is_session_relation};
 use repr::RoleId;
 use repr::error::Result;
-use repr::{Datum, GlobalId, Row, SqlError, SqlType, Timestamp};
+use repr::{Datum, GlobalId, Row, ShardId, SqlError, SqlType, Timestamp};
 use session::registry::CancelHandle;
 use session::statement::compiled::CompiledCheck;
 use session::statement::compiled::{
@@ -34,6 +35,7 @@ use session::statement::cost::has_costly_constants;
 use session::statement::session_params::{Lifted, NOW, SessionParams};
 use session::statement::values::StatementValues;
 use session::statement::values_row::ValuesRow;
+use session::statement::view_plans::{ViewMatching, ViewPlans};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -51,6 +53,16 @@ pub struct CompileOptions {
     /// The number of the client's parameters, if the plan may have further ones: the random numbers of
     /// a write, and expressions over settings and `now()`. `None`: these values are constants in the plan.
     pub client_params: Option<usize>,
+    /// `None`: the statement gets no view plans.
+    pub view_matching: Option<ViewMatching>,
+}
+
+/// The arrangements that a plan must not read as they are.
+#[derive(Clone, Default)]
+pub struct Skipped {
+    pub exports: BTreeSet<GlobalId>,
+    /// The tables whose uncommitted writes these lack, if that is the reason.
+    pub written: BTreeSet<ShardId>,
 }
 
 /// The queries of views and the keys of indexes, planned from the SQL in the catalog.
@@ -168,7 +180,7 @@ pub fn compile(
     mut plan: Plan,
     values: &StatementValues<'_>,
     options: CompileOptions,
-    skipped: BTreeSet<GlobalId>,
+    skipped: Skipped,
 ) -> Result<(Compiled, bool)> {
     let mut compiler = Compiler {
         skipped,
@@ -236,6 +248,7 @@ pub fn compile_dataflow(
         inline_materialized: false,
         transient,
         client_params: None,
+        view_matching: None,
     };
     let mut compiler = Compiler::new(values, options);
     let finishing = Finishing::trivial(mir.arity());
@@ -246,8 +259,7 @@ pub fn compile_dataflow(
 struct Compiler<'a> {
     values: &'a StatementValues<'a>,
     options: CompileOptions,
-    /// Indexes that the plan must not read.
-    skipped: BTreeSet<GlobalId>,
+    skipped: Skipped,
     /// The statement has AS OF.
     any_time: bool,
     volatile: bool,
@@ -259,7 +271,7 @@ impl<'a> Compiler<'a> {
         Compiler {
             values,
             options,
-            skipped: BTreeSet::new(),
+            skipped: Skipped::default(),
             any_time: false,
             volatile: false,
             session_params: options
@@ -293,9 +305,23 @@ impl<'a> Compiler<'a> {
                 });
                 let unoptimized =
                     (has_other_inputs || select.as_of.is_some()).then(|| Box::new(select.clone()));
+                let for_views = (self.may_match(&select)).then(|| {
+                    (
+                        select.mir.clone(),
+                        select.finishing.clone(),
+                        rows_max.clone(),
+                    )
+                });
                 let exec = self.select(select.mir, select.finishing, rows_max)?;
+                let view_plans = match for_views {
+                    Some((mir, finishing, rows_max)) => {
+                        self.view_plans(&exec, mir, &finishing, rows_max)?
+                    }
+                    None => ViewPlans::default(),
+                };
                 Compiled::Select(Arc::new(CompiledSelect {
                     exec,
+                    view_plans,
                     limit: select.limit,
                     offset: select.offset,
                     as_of: select.as_of,
@@ -387,6 +413,7 @@ impl<'a> Compiler<'a> {
                 Compiled::Dml(Arc::new(dml))
             }
             Plan::Write(WritePlan::With(plan)) => {
+                self.options.view_matching = None;
                 let before = self.parts(plan.before)?;
                 let main = self.compile(*plan.main)?;
                 let after = self.parts(plan.after)?;
@@ -550,12 +577,62 @@ impl<'a> Compiler<'a> {
         Ok(exec)
     }
 
+    /// Whether views may answer the query.
+    fn may_match(&self, select: &SelectPlan) -> bool {
+        let has_writes = !self.skipped.written.is_empty();
+        (self.options.view_matching).is_some_and(|of| of != ViewMatching::Off || has_writes)
+            && self.options.execution == Execution::Auto
+            && select.effects.is_empty()
+            && select.as_of.is_none()
+            && has_views(&select.mir, self.values.view)
+    }
+
+    /// The plans over views of a query whose table plan is `exec`.
+    fn view_plans(
+        &mut self,
+        exec: &SelectExec,
+        mir: Mir,
+        finishing: &Finishing,
+        rows_max: Option<ScalarExpr>,
+    ) -> Result<ViewPlans> {
+        // No view is faster than the lookup of a key.
+        if !matches!(exec.path, SelectPath::Batch { .. }) || exec.calls_routines() {
+            return Ok(ViewPlans::default());
+        }
+        let planner = ViewPlanner {
+            values: self.values,
+            matching: self.options.view_matching.unwrap_or_default(),
+            written: self.skipped.written.clone(),
+        };
+        self.with_optimizer(mir, rows_max, |mir, oracle, options| {
+            planner.plans((mir, finishing), exec, oracle, options)
+        })
+    }
+
     fn optimize(
         &mut self,
-        mut mir: Mir,
+        mir: Mir,
         finishing: Finishing,
         rows_max: Option<ScalarExpr>,
     ) -> Result<SelectExec> {
+        let mut exec = self.with_optimizer(mir, rows_max, |mir, oracle, options| {
+            optimize_select(mir, finishing, &oracle, options)
+        })?;
+        // The session itself has their rows.
+        exec.depends_on.retain(|id| !is_session_relation(*id));
+        if let SelectPath::Dataflow { .. } = exec.path {
+            self.values.view.cluster(None)?;
+        }
+        Ok(exec)
+    }
+
+    /// Puts the statement's values into a plan, and passes that to the optimizer.
+    fn with_optimizer<T>(
+        &mut self,
+        mut mir: Mir,
+        rows_max: Option<ScalarExpr>,
+        optimize: impl FnOnce(Mir, CatalogOracle<'_>, &SelectOptions) -> Result<T>,
+    ) -> Result<T> {
         if let Some(params) = &mut self.session_params {
             params.get_mut().lift(&mut mir, Lifted::SettingsAndNow);
         }
@@ -569,12 +646,12 @@ impl<'a> Compiler<'a> {
         let mut oracle = CatalogOracle::new(view.catalog, &definitions);
         oracle.hidden.clone_from(self.values.hidden);
         oracle.built = Some(self.values.built);
-        oracle.skipped.clone_from(&self.skipped);
+        oracle.skipped.clone_from(&self.skipped.exports);
         let check = plan_check(self.values.cancel);
         oracle.check = &check;
         let options = SelectOptions {
             // The session's CLUSTER may have been dropped: only statements that need it fail.
-            cluster: cluster.as_ref().copied().unwrap_or(repr::ClusterId(0)),
+            cluster: cluster.unwrap_or(repr::ClusterId(0)),
             execution: self.options.execution,
             inline_materialized: self.options.inline_materialized,
             reads_past: self.any_time,
@@ -583,21 +660,11 @@ impl<'a> Compiler<'a> {
         };
         let long =
             has_costly_constants(&mir) || select_size(&mir, &oracle, &options) > INLINE_NODES;
-        let optimize = || optimize_select(mir, finishing, &oracle, &options);
-        let mut exec = if long {
-            host::block_in_place(optimize)?
-        } else {
-            optimize()?
-        };
-        // The session itself has their rows.
-        exec.depends_on.retain(|id| !is_session_relation(*id));
+        let optimized = super::block_in_place_if(long, || optimize(mir, oracle, &options))?;
         // If the evaluation of a constant was cancelled, the plan has an error in its place.
         self.values.cancel.check()?;
         self.volatile |= definitions.volatile.get();
-        match (&exec.path, cluster) {
-            (SelectPath::Dataflow { .. }, Err(error)) => Err(error),
-            _ => Ok(exec),
-        }
+        Ok(optimized)
     }
 
     fn resolve_exprs<'e>(&mut self, exprs: impl Iterator<Item = &'e mut ScalarExpr>) {

@@ -21,7 +21,7 @@ use plan::{Mfp, Mir};
 use protocol::monitoring::Wait;
 use repr::error::Result;
 use repr::format::FormatCtx;
-use repr::{Feature, GlobalId, Row, SqlError, Timestamp};
+use repr::{ClusterId, Feature, GlobalId, Row, SqlError, Timestamp};
 use session::Attempt;
 use session::activity::Activity;
 use session::adapter::Adapter;
@@ -146,6 +146,19 @@ impl ArrangedInputs {
             }
         }
         Ok(opened)
+    }
+
+    /// Waits until it is known whether this node can read the arrangement at `ts`.
+    pub async fn is_local(
+        context: PeekContext<'_>,
+        (export, cluster): (GlobalId, ClusterId),
+        catalog: &Catalog,
+        ts: Timestamp,
+    ) -> bool {
+        let request = peek_request(context, catalog, export, ts, Arc::new(Mfp::identity(0)));
+        let snapshot = context.adapter.clusters().snapshot(cluster, &request).await;
+        // The view's error is known at once, too.
+        !matches!(snapshot, Ok(None))
     }
 
     /// Takes all arrangements to be on other nodes, without asking.

@@ -37,20 +37,7 @@ impl<'a> CoarseQuery<'a> {
         statement: Option<&Arc<Prepared>>,
         point: &ReadPoint,
     ) -> Option<CoarseQuery<'a>> {
-        let may_repeat = txn.status().is_block()
-            && matches!(
-                exec.path,
-                SelectPath::Batch { .. } | SelectPath::Peek { .. }
-            )
-            && !exec.shards.is_empty()
-            && !exec.calls_routines()
-            && checks_reads(txn)
-            && !txn.status().is_read_committed()
-            && txn.current().pending().is_none()
-            && txn.catalog_changes().ops().is_empty()
-            && txn.reads().separate_count() < REPEATABLE_MAX
-            && !txn.has_own(&exec.shards, point);
-        if !may_repeat {
+        if !CoarseQuery::is_possible(txn, exec, point) {
             return None;
         }
         let repetition = if exec.arrangements().is_empty() {
@@ -69,12 +56,43 @@ impl<'a> CoarseQuery<'a> {
         })
     }
 
+    /// Whether the transaction could repeat the query.
+    pub fn is_possible(txn: &Transaction, exec: &SelectExec, point: &ReadPoint) -> bool {
+        txn.status().is_block()
+            && matches!(
+                exec.path,
+                SelectPath::Batch { .. } | SelectPath::Peek { .. }
+            )
+            && !exec.shards.is_empty()
+            && !exec.calls_routines()
+            && checks_reads(txn)
+            && !txn.status().is_read_committed()
+            && txn.current().pending().is_none()
+            && txn.catalog_changes().ops().is_empty()
+            && txn.reads().separate_count() < REPEATABLE_MAX
+            && !txn.has_own(&exec.shards, point)
+    }
+
+    /// For a table plan that has not run, because views have given its answer. `None` if that cannot
+    /// be kept.
+    pub fn answered_by_views(
+        txn: &mut Transaction,
+        exec: &'a SelectExec,
+        answer: &[Row],
+    ) -> Option<CoarseQuery<'a>> {
+        (is_stable(exec) && is_small(answer.iter())).then(|| CoarseQuery {
+            scope: txn.reads_mut().open_scope(),
+            exec,
+            repetition: Repetition::Complete,
+        })
+    }
+
     /// Adds the query's reads to the transaction. `answer` is `None` if its rows are not in memory.
     pub fn end<'r>(
         self,
         attempt: &mut Attempt<'_>,
         (finishing, params): (&Finishing, &Params),
-        answer: Option<impl Iterator<Item = &'r Row>>,
+        answer: Option<impl Iterator<Item = &'r Row> + Clone>,
         point: &ReadPoint,
     ) {
         let CoarseQuery {
@@ -83,14 +101,9 @@ impl<'a> CoarseQuery<'a> {
             repetition,
         } = self;
         let reads = attempt.txn.reads_mut().close_scope(scope);
-        let is_coarse = reads.are_coarse() || matches!(repetition, Repetition::OnTables(_));
-        let is_stable = || {
-            !exec.reads_time()
-                && !exec.looks_into_catalog()
-                && exec.depends_on.iter().all(|id| !id.is_system())
-        };
-        let answer = answer.filter(|_| is_coarse && is_stable());
-        let Some(answer) = answer.and_then(copy_if_small) else {
+        let is_coarse = reads.are_coarse() || !matches!(repetition, Repetition::Bounded);
+        let answer = answer.filter(|rows| is_coarse && is_stable(exec) && is_small(rows.clone()));
+        let Some(answer) = answer.map(|rows| rows.cloned().collect()) else {
             return attempt.txn.reads_mut().add(reads);
         };
         let query = RepeatableQuery {
@@ -105,11 +118,17 @@ impl<'a> CoarseQuery<'a> {
     }
 }
 
-fn copy_if_small<'r>(rows: impl Iterator<Item = &'r Row>) -> Option<Vec<Row>> {
+/// Whether only the rows of its tables decide the answer of a query.
+fn is_stable(exec: &SelectExec) -> bool {
+    !exec.reads_time()
+        && !exec.looks_into_catalog()
+        && exec.depends_on.iter().all(|id| !id.is_system())
+}
+
+fn is_small<'r>(mut rows: impl Iterator<Item = &'r Row>) -> bool {
     let mut bytes = 0;
-    rows.map(|row| {
+    rows.all(|row| {
         bytes += size_of::<Row>() + row.byte_len();
-        (bytes <= ANSWER_BYTES_MAX).then(|| row.clone())
+        bytes <= ANSWER_BYTES_MAX
     })
-    .collect()
 }

@@ -7,13 +7,13 @@ use super::past::check_not_replaced;
 use super::run::{QueryRun, RunError};
 use super::view::TableView;
 use super::{
-    Budget, answer_bytes_max, bind_reads, chosen_view, lookup, may_fit_a_cluster, own_view,
-    peek_failure, read_failure, read_set, with_current_imports,
+    Budget, advice, answer_bytes_max, bind, bind_reads, chosen_view, lookup, may_fit_a_cluster,
+    own_view, peek_failure, read_failure, read_set, with_current_imports,
 };
 use crate::prepare::compile::compile_dataflow;
 use crate::transaction::speculation;
 use batch_executor::Answer;
-use introspection::request_reports;
+use introspection::{request_reports, shows_advice};
 use node::lead::{PeekRequest, TransientQuery};
 use optimizer::optimize::{BoundPath, QueryInputs, SelectExec, SelectPath};
 use plan::routine::answers::CallResults;
@@ -69,9 +69,12 @@ impl PlanRead<'_> {
             return Ok(Answer::Memory(rows));
         }
         let watched = read_set::watch_indexes(attempt.txn, exec, point)
-            .filter(|_| as_of.is_none())
+            .filter(|_| as_of.is_none() && self.budget.records_reads)
             .map(|visits| (attempt.txn.reads_mut().open_scope(), visits));
-        let bound = bind_reads(attempt, exec, params, point, as_of)?;
+        let bound = match self.budget.records_reads {
+            true => bind_reads(attempt, exec, params, point, as_of)?,
+            false => bind(attempt, exec, params, point.ts)?,
+        };
         let view = match as_of {
             Some(ts) => {
                 check_not_replaced(point.state.catalog(), exec.depends_on.iter().copied(), ts)?;
@@ -146,8 +149,15 @@ impl PlanRead<'_> {
             budget,
         } = *self;
         if exec.depends_on.iter().any(|id| id.is_system()) {
-            *attempt.reports_mut() =
-                Box::pin(request_reports(attempt, &exec.depends_on, point)).await;
+            // Advice runs queries of its own, so it precedes the other reports.
+            let view_advice = match exec.depends_on.iter().any(|id| shows_advice(*id)) {
+                true => advice::for_costly_queries(attempt, point).await?,
+                false => vec![],
+            };
+            *attempt.reports_mut() = Reports {
+                view_advice,
+                ..Box::pin(request_reports(attempt, &exec.depends_on, point)).await
+            };
         }
         let unordered = finishing.order_by.is_empty();
         // With an OFFSET, rows are read in a fixed order: clients that fetch page after page expect

@@ -143,8 +143,13 @@ impl QueryRun<'_> {
             return self.evaluate(attempt, arranged, false);
         }
         if *is_inline && attempt.context.execution() != Execution::Interpreter {
+            // An inline attempt also gives up if a table would have to be read from disk.
+            let may_get_further = self.work_rows_max > INLINE_ROWS
+                || self.inputs.values().any(|input| input.stored.is_some());
             match self.evaluate(attempt, arranged, true) {
-                Err(error) if batch_executor::is_out_of_work(&error) => *is_inline = false,
+                Err(error) if batch_executor::is_out_of_work(&error) && may_get_further => {
+                    *is_inline = false
+                }
                 rows => return rows,
             }
         }
@@ -205,7 +210,7 @@ impl QueryRun<'_> {
                 bytes_max: budget.bytes_max,
                 pool,
                 work_rows_max: if is_inline {
-                    INLINE_ROWS
+                    INLINE_ROWS.min(self.work_rows_max)
                 } else {
                     self.work_rows_max
                 },

@@ -261,7 +261,7 @@ async fn run_plan(
                 Ok(copy::copy_to(attempt, copy, needs, params, point).await?)
             }
             QueryPlan::Explain(explain) => {
-                Ok(explain::explain(attempt, explain, params, point).await?)
+                Ok(explain::explain(attempt, explain, text, params, point).await?)
             }
             QueryPlan::Declare(declare) => {
                 Ok(cursor::declare(attempt, declare, needs, text, params, point).await?)

@@ -2,6 +2,7 @@
 
 mod analyze;
 mod maintained;
+mod matching;
 mod paths;
 
 use catalog::ItemKind;
@@ -37,6 +38,7 @@ use syntax::ast::{ExplainFormat, ExplainStage};
 pub(crate) async fn explain(
     attempt: &mut Attempt<'_>,
     explain: &ExplainPlan,
+    sql: &str,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
@@ -58,6 +60,18 @@ pub(crate) async fn explain(
             let text = || explain_statement(attempt, explain, point);
             let text = host::block_in_place(|| prepare::preparer(attempt).limited(text))??;
             text + &Box::pin(paths::estimated(attempt, explain, params, point)).await?
+        }
+        ExplainStage::Advice => {
+            let Plan::Query(QueryPlan::Select(query)) = &*explain.target else {
+                let hint = "EXPLAIN (ADVICE) takes a query that changes no rows.";
+                return Err(SqlError::unsupported("advice for this statement", hint).into());
+            };
+            let search_path = attempt.context.path_setting().to_vec();
+            let advice = query::advice::advise(attempt, query, (sql, &search_path), point);
+            match &Box::pin(advice).await?[..] {
+                [] => "-- No view would serve this query.\n".to_owned(),
+                advice => matching::advice_script(advice),
+            }
         }
         ExplainStage::Timestamp => explain_timestamp(attempt, explain, params, point).await?,
         ExplainStage::Analyze(options) => {

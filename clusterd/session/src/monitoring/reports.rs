@@ -10,8 +10,8 @@ use mesh::{Message, Refusal, Request, Transport};
 use protocol::cluster::{CALL_BYTES_MAX, decode, encode};
 use protocol::locks::LockReport;
 use protocol::monitoring::{
-    Event, ExpiryReport, MonitorCall, RoundTrip, Sample, SessionReport, StatementReport,
-    StorageReport, ViewStorageReport,
+    Event, ExpiryReport, MonitorCall, RoundTrip, Sample, SessionReport, StatementKey,
+    StatementReport, StorageReport, ViewStorageReport, ViewUsageReport,
 };
 use protocol::{Kind, Lane};
 use repr::{Feature, GlobalId, NodeId};
@@ -42,6 +42,18 @@ pub struct Reports {
     /// By pid.
     pub transaction_starts: BTreeMap<i32, PgTimestamp>,
     pub view_errors: Vec<(GlobalId, SqlError)>,
+    pub view_usage: Vec<(NodeId, ViewUsageReport)>,
+    /// The statements that create views, each with the query that the view would serve.
+    pub view_advice: Vec<(StatementKey, Advice)>,
+}
+
+/// A view that would serve a query.
+#[derive(Clone, Debug)]
+pub struct Advice {
+    pub create_sql: String,
+    pub rows_per_group: f64,
+    /// The reasons for which the view would be costly to maintain.
+    pub notices: Vec<String>,
 }
 
 /// The node that has not answered in time.
@@ -179,6 +191,8 @@ fn answer(adapter: &Adapter, call: MonitorCall) -> Bytes {
             ))
         }
         MonitorCall::Statements => encode(&monitor.statements.report()),
+        MonitorCall::CostlyQueries => encode(&monitor.statements.costly_queries()),
+        MonitorCall::ViewUsage => encode(&adapter.matched_views().report()),
         MonitorCall::Samples => encode(&monitor.history.report()),
         MonitorCall::Events => encode(&monitor.events.report()),
         MonitorCall::Expiry => encode(&*monitor.expiry.lock()),

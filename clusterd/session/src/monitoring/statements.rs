@@ -9,7 +9,7 @@ use crate::statement::output::Output;
 use crate::statement::prepared::Source;
 use crate::{Session, secrecy};
 use parking_lot::Mutex;
-use protocol::monitoring::{StatementKey, StatementReport};
+use protocol::monitoring::{CostlyQuery, QueryExample, StatementKey, StatementReport};
 use repr::{DatabaseId, RoleId};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -24,6 +24,10 @@ const SHARD_ENTRIES_MAX: usize = 128;
 const QUERY_BYTES_MAX: usize = 2048;
 /// Statements that differ only later, mostly long lists of values, count as one.
 const COMPARED_BYTES_MAX: usize = 16 << 10;
+/// The longest query that is kept for the advice on views.
+const EXAMPLE_BYTES_MAX: usize = 8 << 10;
+/// The number of queries that get such advice.
+pub const COSTLY_QUERIES: usize = 20;
 /// How many entries a session points to.
 const SESSION_ENTRIES_MAX: usize = 256;
 
@@ -36,6 +40,8 @@ type Shard = BTreeMap<StatementKey, Arc<Entry>>;
 #[derive(Default)]
 struct Entry {
     query: Box<str>,
+    /// For a query that aggregates: its first text, because `query` has lost the constants.
+    example: Option<QueryExample>,
     calls: AtomicU64,
     /// Calls that no longer protect it from eviction.
     aged_calls: AtomicU64,
@@ -107,7 +113,8 @@ pub fn finish(session: &mut Session, source: &Source, took: Duration, output: Op
         if known.len() >= SESSION_ENTRIES_MAX {
             known.clear();
         }
-        let entry = monitor.statements.entry(key, compared(source));
+        let example = || example(source, session.context.path_setting());
+        let entry = monitor.statements.entry(key, compared(source), example);
         known.insert(key, Arc::downgrade(&entry));
         entry
     });
@@ -129,6 +136,17 @@ pub(crate) fn follow_settings(session: &mut Session) {
     let owner = role.zip(state.catalog().database_by_name(&context.database));
     let owner = owner.filter(|_| session.statistics.is_counted);
     session.statistics.owner = owner.map(|(role, database)| (role.id, database.id));
+}
+
+fn example(source: &Source, search_path: &[String]) -> Option<QueryExample> {
+    let is_kept = matches!(*source.statement, Statement::Query(_))
+        && source.text.len() <= EXAMPLE_BYTES_MAX
+        && planner::statement::advice::may_aggregate(&source.text);
+    is_kept.then(|| QueryExample {
+        text: source.text.to_string(),
+        declared: source.declared.clone(),
+        search_path: search_path.to_vec(),
+    })
 }
 
 fn query_id(source: &Source) -> i64 {
@@ -202,7 +220,12 @@ impl Entry {
 }
 
 impl StatementTable {
-    fn entry(&self, key: StatementKey, text: &str) -> Arc<Entry> {
+    fn entry(
+        &self,
+        key: StatementKey,
+        text: &str,
+        example: impl FnOnce() -> Option<QueryExample>,
+    ) -> Arc<Entry> {
         let shard = &self.0[key.query_id as usize % SHARDS];
         if let Some(entry) = shard.lock().get(&key) {
             return Arc::clone(entry);
@@ -210,6 +233,7 @@ impl StatementTable {
         let query = normalize(text);
         let new = Arc::new(Entry {
             query: query[..query.floor_char_boundary(QUERY_BYTES_MAX)].into(),
+            example: example(),
             min_ns: AtomicU64::new(u64::MAX),
             ..Entry::default()
         });
@@ -222,6 +246,20 @@ impl StatementTable {
 
     pub(super) fn reset(&self) {
         self.0.iter().for_each(|shard| shard.lock().clear());
+    }
+
+    pub(super) fn costly_queries(&self) -> Vec<CostlyQuery> {
+        let entries = self.0.iter().flat_map(|shard| shard.lock().clone());
+        let mut entries = Vec::from_iter(entries.filter(|(_, entry)| entry.example.is_some()));
+        entries.sort_by_cached_key(|(_, entry)| std::cmp::Reverse(entry.total_ns.load(Relaxed)));
+        let costly = entries.into_iter().take(COSTLY_QUERIES);
+        Vec::from_iter(costly.filter_map(|(key, entry)| {
+            Some(CostlyQuery {
+                key,
+                total_ns: entry.total_ns.load(Relaxed),
+                example: entry.example.clone()?,
+            })
+        }))
     }
 
     pub(super) fn report(&self) -> Vec<StatementReport> {
@@ -268,7 +306,7 @@ mod tests {
                 role: RoleId(1),
                 database: DatabaseId(1),
             };
-            table.entry(key, "select").add_call(Duration::ZERO);
+            table.entry(key, "select", || None).add_call(Duration::ZERO);
         }
         let report = table.report();
         assert!(report.len() <= SHARDS * SHARD_ENTRIES_MAX);

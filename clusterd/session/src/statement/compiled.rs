@@ -3,6 +3,7 @@
 use super::session_params::SessionParams;
 use crate::statement::cost::{SMALL_ROWS, is_small};
 use crate::statement::values_row::ValuesRow;
+use crate::statement::view_plans::ViewPlans;
 use optimizer::optimize::{SelectExec, SelectPath, calls_routine, looks_into_catalog};
 use plan::mfp::MfpPlan;
 use plan::mir::{ColumnOrder, Id};
@@ -115,6 +116,7 @@ impl CompiledWith {
 #[derive(Debug)]
 pub struct CompiledSelect {
     pub exec: SelectExec,
+    pub view_plans: ViewPlans,
     pub limit: Option<ScalarExpr>,
     pub offset: Option<ScalarExpr>,
     pub as_of: Option<AsOfPlan>,
@@ -316,7 +318,7 @@ impl Compiled {
 
     /// Approximate size of the plan of a query or DML statement.
     pub fn bytes(&self) -> usize {
-        let of_update = match self {
+        let of_others = match self {
             Compiled::Dml(dml) => dml
                 .checks
                 .iter()
@@ -325,9 +327,10 @@ impl Compiled {
                 .map(SelectExec::bytes)
                 .sum(),
             Compiled::With(with) => with.parts().map(Compiled::bytes).sum(),
-            Compiled::Select(_) | Compiled::Plan(_) => 0,
+            Compiled::Select(select) => select.view_plans.bytes(),
+            Compiled::Plan(_) => 0,
         };
-        self.exec().map_or(0, SelectExec::bytes) + of_update
+        self.exec().map_or(0, SelectExec::bytes) + of_others
     }
 
     pub fn exec(&self) -> Option<&SelectExec> {

@@ -3,6 +3,7 @@
 
 use super::session_params::{fold_settings, reads_settings};
 use crate::Attempt;
+use crate::adapter::matched_views::MatchedViews;
 use crate::context::CatalogReads;
 use crate::numbers::{CURRENT, SessionNumbers};
 use crate::registry::CancelHandle;
@@ -30,6 +31,7 @@ pub fn with_values<T>(
             view,
             hidden: attempt.txn.catalog_changes().unreadable(),
             built: &built.indexes,
+            matched_views: attempt.adapter.matched_views(),
             now: statement_time(attempt),
             clock: attempt.adapter.now(),
             drawn: [(); 2].map(|()| attempt.adapter.host().rng.next_u64()),
@@ -79,6 +81,7 @@ pub struct StatementValues<'a> {
     pub hidden: &'a BTreeSet<GlobalId>,
     /// The indexes that are ready to be read.
     pub built: &'a BTreeSet<GlobalId>,
+    pub matched_views: &'a MatchedViews,
     /// Microseconds since 2000-01-01, for `now()`.
     pub now: repr::PgTimestamp,
     /// The same for `clock_timestamp()` in a routine.

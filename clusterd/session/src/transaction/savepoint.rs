@@ -379,6 +379,22 @@ impl Transaction {
         updates.filter(|(_, diff)| *diff > 0).map(|(row, _)| row)
     }
 
+    /// The net changes of a table, as the running statement sees them. `None` if there are more than
+    /// `rows_max` updates, or if they do not describe the table.
+    pub fn changes_of(&self, shard: ShardId, rows_max: usize) -> Option<Vec<(Row, Diff)>> {
+        let earlier = self.savepoints.open.iter().map(|open| &open.writes);
+        let all = earlier.chain([self.writes.by_shard()]);
+        let all = all.filter_map(|writes| writes.get(&shard));
+        let is_described = self.current.frozen().is_none()
+            && self.current.pending().is_none()
+            && all
+                .clone()
+                .all(|of| !of.truncate && of.loads.is_empty() && of.unapplied == 0)
+            && all.clone().map(|of| of.updates.len()).sum::<usize>() <= rows_max;
+        let updates = all.flat_map(|writes| &writes.updates).cloned();
+        is_described.then(|| super::writes::consolidate(updates.collect()))
+    }
+
     /// Discards the writes to a table since the last savepoint, because the table was truncated.
     pub fn forget_writes(&mut self, shard: ShardId) {
         if let Some(gone) = self.writes.remove(shard) {

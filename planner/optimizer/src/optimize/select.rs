@@ -39,6 +39,7 @@ use plan::mir::Id;
 use plan::{Finishing, Mfp, Mir, ScalarExpr};
 use planner::mir::level::scalar_at_level;
 use planner::mir::visit_scalars;
+use planner::statement::is_session_relation;
 use planner::statement::stages::Stage;
 use repr::codec::encode;
 use repr::{ClusterId, ColumnType, Diff, GlobalId, Row, ShardId, SqlError};
@@ -185,6 +186,25 @@ pub fn optimize_interpreted(
             .then(|| chooser.interpret(logical))
             .transpose()
     })
+}
+
+/// Optimizes a query for crate `batch_executor` that reads a transaction's changes of tables beside
+/// views. `None` if it needs other relations of the system.
+pub(crate) fn optimize_over_changes(
+    mir: Mir,
+    finishing: Finishing,
+    catalog: &dyn OptimizerCatalog,
+    options: &SelectOptions,
+) -> Result<Option<SelectExec>, SqlError> {
+    let mut chooser = Chooser::new(finishing, catalog, options);
+    let logical = chooser.logical(mir, options.keep())?;
+    let mut reads = logical.depends_on().into_iter();
+    if !reads.all(|id| chooser.has_rows(id) || is_session_relation(id)) {
+        return Ok(None);
+    }
+    let mut exec = chooser.interpret(logical)?;
+    exec.depends_on.retain(|id| !is_session_relation(*id));
+    Ok(Some(exec))
 }
 
 fn choose(

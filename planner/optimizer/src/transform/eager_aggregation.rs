@@ -36,7 +36,7 @@ use crate::transform::cse::hoist;
 use crate::transform::inline_lets::{bind, unused_local};
 use carry::{carry, reaches};
 use combine::combine;
-pub use combine::{Split, combined, first_step};
+pub use combine::{Split, combined, first_step, reduce_as};
 use partial::Partial;
 use plan::mir::Id;
 use plan::{AggregateExpr, Mir, ScalarExpr};
@@ -46,9 +46,18 @@ use std::collections::BTreeSet;
 const ARGUMENTS_MAX: usize = 16;
 
 pub fn eager_aggregation(mir: &mut Mir) {
+    rewrite_all(mir, Partial::pays);
+}
+
+/// As [`eager_aggregation`], however small the groups are: a view may have them already.
+pub fn aggregate_all_early(mir: &mut Mir) {
+    rewrite_all(mir, |_| true);
+}
+
+fn rewrite_all(mir: &mut Mir, pays: fn(&Partial) -> bool) {
     let mut next = unused_local(mir);
     mir.visit_mut_post(&mut |node| {
-        if let Some(new) = rewrite(node, next) {
+        if let Some(new) = rewrite(node, next, pays) {
             next += 1;
             *node = new;
         }
@@ -56,7 +65,7 @@ pub fn eager_aggregation(mir: &mut Mir) {
 }
 
 /// The Reduce over partial results, which are bound to `local`.
-fn rewrite(node: &Mir, local: u64) -> Option<Mir> {
+fn rewrite(node: &Mir, local: u64, pays: fn(&Partial) -> bool) -> Option<Mir> {
     let Mir::Reduce {
         input,
         group_key,
@@ -73,7 +82,7 @@ fn rewrite(node: &Mir, local: u64) -> Option<Mir> {
     let attempt = |(source, column): (Id, Option<usize>)| {
         let mut partial = Partial::new(source, local);
         let reduce = over_partial(&input, column, group_key, aggregates, &mut partial)?;
-        partial.pays().then_some((partial, reduce))
+        pays(&partial).then_some((partial, reduce))
     };
     let attempts = sources(&input, aggregates).into_iter().filter_map(attempt);
     let (partial, reduce) = attempts.min_by_key(|(partial, _)| partial.key_count())?;

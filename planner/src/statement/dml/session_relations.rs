@@ -45,6 +45,12 @@ pub(super) fn returned_by(number: usize) -> Result<GlobalId, SqlError> {
     }
 }
 
+/// The rows that the transaction has inserted into a table, and those that it has deleted. `number`
+/// counts such tables. A query that reads these has no data-modifying WITH queries, and takes their ids.
+pub fn changed_rows(number: usize) -> Result<[GlobalId; 2], SqlError> {
+    Ok([returned_by(2 * number)?, returned_by(2 * number + 1)?])
+}
+
 /// Whether the rows of this relation come from the session.
 pub fn is_session_relation(id: GlobalId) -> bool {
     id >= FIRST && id.is_system()

@@ -59,6 +59,7 @@ pub(super) async fn analyze(
     };
     let mut text = explain_annotated(&analysis.exec, &CatalogNames(&catalog), &notes);
     text += &super::paths::lines(&catalog, &analysis.reads);
+    text += &super::matching::answered_by(&catalog, &select, &analysis.exec);
     match analysis.replica {
         Some(replica) => text += &summary(&catalog, replica, &analysis.workers, options),
         None if matches!(analysis.exec.path, SelectPath::Dataflow { .. }) => text += NO_FIGURES,

@@ -12,6 +12,7 @@ use planner::statement::rights::Authorizer;
 use repr::error::Result;
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
+use session::statement::compiled::Compiled;
 use session::statement::params::Params;
 use syntax::ast::ExplainStage;
 
@@ -35,8 +36,12 @@ pub(super) async fn estimated(
     let Some(exec) = compiled.exec() else {
         return Ok(String::new());
     };
-    let mut paths = estimated_paths(attempt, exec, params, point).await?;
     let catalog = attempt.txn.snapshot().view(point).0.catalog();
+    let views = match &compiled {
+        Compiled::Select(select) => super::matching::lines(attempt, select, params, point),
+        Compiled::Dml(_) | Compiled::With(_) | Compiled::Plan(_) => String::new(),
+    };
+    let mut paths = estimated_paths(attempt, exec, params, point).await?;
     // Estimates count the rows that policies and barriers hide.
     let has_barrier = exec
         .depends_on
@@ -47,11 +52,11 @@ pub(super) async fn estimated(
     {
         // The choice among indexes reveals the estimates, too.
         if !Authorizer::of(catalog, attempt.context.session_role())?.is_superuser() {
-            return Ok(String::new());
+            return Ok(views);
         }
         paths.iter_mut().for_each(|path| path.estimate = None);
     }
-    Ok(lines(catalog, &paths))
+    Ok(lines(catalog, &paths) + &views)
 }
 
 pub(super) fn lines(catalog: &Catalog, paths: &[ReadPath]) -> String {

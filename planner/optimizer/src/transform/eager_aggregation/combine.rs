@@ -39,7 +39,7 @@ pub enum Split {
 
 impl Split {
     /// The aggregate that combines partial results. Partial sums must be numerics.
-    fn total(self, expr: ScalarExpr) -> AggregateExpr {
+    pub fn total(self, expr: ScalarExpr) -> AggregateExpr {
         let func = match self {
             Split::Count => AggregateFunc::SumInt8,
             Split::Sum => SUM,
@@ -145,7 +145,7 @@ pub fn combined(
 }
 
 /// A Reduce that computes `totals`, with the types of the aggregates that they stand for.
-fn reduce_as(
+pub fn reduce_as(
     input: Mir,
     group_key: Vec<ScalarExpr>,
     totals: Vec<AggregateExpr>,

@@ -8,8 +8,9 @@ use crate::similar::did_you_mean;
 use repr::{SqlError, SqlState};
 use sqlparser::tokenizer::Token;
 
-const OPTIONS: [&str; 9] = [
-    "analyze", "buffers", "costs", "format", "settings", "summary", "timing", "verbose", "wal",
+const OPTIONS: [&str; 10] = [
+    "advice", "analyze", "buffers", "costs", "format", "settings", "summary", "timing", "verbose",
+    "wal",
 ];
 
 pub(crate) fn explain(parser: &mut StatementParser<'_>) -> Parse<Statement> {
@@ -73,6 +74,7 @@ fn explain_options(
                 explain.format = explain_format(word.as_deref())?;
             }
             "analyze" | "analyse" => analyze = option.as_bool().unwrap_or(true),
+            "advice" if option.as_bool().unwrap_or(true) => explain.stage = ExplainStage::Advice,
             "timing" => options.timing = option.as_bool().unwrap_or(true),
             "summary" => options.summary = option.as_bool().unwrap_or(true),
             name if OPTIONS.contains(&name) => {}
