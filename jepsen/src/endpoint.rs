@@ -97,7 +97,12 @@ impl Endpoint {
     }
 
     pub async fn connect(&self) -> Result<Sql, Error> {
-        Sql::connect(&self.config, self.tls.clone()).await
+        let sql = Sql::connect(&self.config, self.tls.clone()).await?;
+        // The checks compare views with their queries. Older releases refuse the setting.
+        match sql.run("set clusterd.view_matching = off").await {
+            Err(error) if error.as_db_error().is_none() => Err(error),
+            Ok(()) | Err(_) => Ok(sql),
+        }
     }
 
     /// Removes the password from the output of another program.

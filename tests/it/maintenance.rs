@@ -1,6 +1,7 @@
 //! Maintained views and subscriptions.
 
 mod history;
+mod matching;
 mod on_disk;
 mod replacements;
 mod shared_subscriptions;

@@ -44,6 +44,7 @@ fn the_examples_of_the_readme_and_the_guides_run() {
         [
             "console.md",
             "dbt.md",
+            "django.md",
             "kafka.md",
             "live-results.md",
             "postgres.md",
@@ -83,6 +84,7 @@ fn the_examples_of_the_streaming_statements_run() {
         "docs/reference/sources.md",
         "docs/reference/subscribe.md",
         "docs/reference/triggers.md",
+        "docs/reference/view-matching.md",
     ] {
         follow(&[page]);
     }

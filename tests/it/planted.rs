@@ -48,6 +48,26 @@ fn planted_bugs_are_caught() {
             "statements::routines::expiry_fires_triggers_as_the_owner_of_the_table",
         ),
         (
+            "h190",
+            "maintenance::matching::each_execution_tests_its_parameters_and_its_time_zone",
+        ),
+        (
+            "h190z",
+            "maintenance::matching::each_execution_tests_its_parameters_and_its_time_zone",
+        ),
+        (
+            "h191",
+            "maintenance::matching::privileges_and_policies_are_those_of_the_query",
+        ),
+        (
+            "h192",
+            "maintenance::matching::the_tables_answer_for_a_view_with_an_error",
+        ),
+        (
+            "h193",
+            "maintenance::matching::a_block_conflicts_only_if_the_answer_of_a_view_has_changed",
+        ),
+        (
             "h178",
             "ingestion::small_loads::a_small_load_keeps_the_parents_of_its_rows",
         ),

@@ -29,6 +29,7 @@ use super::pipeline::Pipeline;
 use super::restriction::Restriction;
 use super::scope::Scope;
 use super::spill::spool::Materialized;
+use super::subquery_values::has_bounded_rows;
 use super::window::first_rows::output_order;
 use super::{IndexKind, Next, PathChoice, Query};
 use plan::mfp::Mfp;
@@ -70,14 +71,18 @@ pub(super) struct PageRows {
 
 /// Whether the plan has subqueries or outer joins, which are computed for all rows before the first
 /// one comes out. A page is then worth a scan of its driver.
-fn is_costly_by_row(plan: &Mir, scope: &Scope<'_>) -> bool {
-    let (mut joins, mut buffers) = (false, false);
-    plan.visit(&mut |node| {
-        joins |= matches!(node, Mir::Join { .. });
+fn is_costly_by_row<'q>(plan: &'q Mir, scope: &Scope<'q>) -> bool {
+    let (mut joins, mut buffers, mut open) = (false, false, vec![plan]);
+    while let Some(node) = open.pop() {
         buffers |= matches!(node, Mir::Negate { .. } | Mir::Recursive { .. });
         buffers |=
             matches!(node, Mir::Get { id: Id::Local(id), .. } if scope.pending(*id).is_some());
-    });
+        let is_join = matches!(node, Mir::Join { .. });
+        joins |= is_join;
+        // A subquery with one value is computed once, however many rows it is joined to.
+        let inputs = node.children().into_iter();
+        open.extend(inputs.filter(|input| !(is_join && has_bounded_rows(input, scope))));
+    }
     joins && buffers
 }
 

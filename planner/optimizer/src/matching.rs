@@ -28,7 +28,6 @@ mod periods;
 mod unify;
 
 pub use description::Description;
-pub(crate) use groups::with_default_row;
 pub use guard::Guard;
 
 use crate::access::catalog::OptimizerCatalog;
@@ -42,9 +41,11 @@ use crate::transform::inline_views::{KeepViews, inline_views};
 use crate::transform::pipeline::logical;
 use block::{Block, Hoisted};
 use cover::{Attempt, Replacement};
+use groups::Groups;
 use plan::guard::without_panic;
 use plan::mir::{Id, JoinImplementation};
 use plan::{Finishing, Mir, ScalarExpr};
+use planner::mir::{expr, visit_scalars};
 use repr::{ClusterId, GlobalId, ShardId, SqlError};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,6 +56,9 @@ use std::sync::Arc;
 const PLANS_MAX: usize = 4;
 /// The pairings of inputs that are tried for one query, with all views.
 const PAIRINGS_MAX: usize = 2_000;
+
+/// The operators and expressions of a query, times the views that it is compared with.
+const COMPARED_NODES_MAX: usize = 8_000;
 
 /// Why a view cannot answer a query. A later reason means that more of the view has matched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,7 +80,7 @@ impl fmt::Display for Mismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Mismatch::Inputs => "the query does not combine its relations in the same way",
-            Mismatch::TooLarge => "it is too large to be compared",
+            Mismatch::TooLarge => "it or the query is too large to be compared",
             Mismatch::Volatile => "it reads the time, or calls a routine",
             Mismatch::Outdated => "its stored plan is that of an older release",
             Mismatch::Grouped => "it has groups, and the query has none",
@@ -228,14 +232,19 @@ impl<'a> Search<'a> {
         cluster: ClusterId,
     ) -> Result<Self, SqlError> {
         let (mir, _) = inline_views(mir, catalog, KeepViews::Everything { cluster })?;
-        let (mut has_groups, mut has_joins) = (false, false);
+        let (mut has_groups, mut has_joins, mut nodes) = (false, false, 0);
         mir.visit(&mut |node| {
             has_groups |= matches!(node, Mir::Reduce { .. });
             has_joins |= matches!(node, Mir::Join { .. });
+            nodes += 1;
+            visit_scalars(node, &mut |e| nodes += expr::size(e));
         });
         let all = views.iter().map(Arc::as_ref);
-        let (views, grouped): (Vec<_>, Vec<_>) =
+        let (mut views, grouped): (Vec<_>, Vec<_>) =
             all.partition(|view| has_groups || !view.is_grouped());
+        let too_many = views.split_off(views.len().min(COMPARED_NODES_MAX / nodes));
+        let mismatches = grouped.iter().map(|of| (of.id(), Mismatch::Grouped));
+        let mismatches = mismatches.chain(too_many.iter().map(|of| (of.id(), Mismatch::TooLarge)));
         Ok(Search {
             catalog,
             views,
@@ -243,7 +252,7 @@ impl<'a> Search<'a> {
             forms: vec![],
             has_joins,
             pairings_left: Cell::new(PAIRINGS_MAX),
-            mismatches: BTreeMap::from_iter(grouped.iter().map(|of| (of.id(), Mismatch::Grouped))),
+            mismatches: mismatches.collect(),
         })
     }
 
@@ -370,6 +379,10 @@ impl Rewriter<'_> {
             None => block,
         };
         let Some(block) = block else { return false };
+        let inputs = block.inputs.iter().enumerate();
+        let groups =
+            inputs.filter_map(|(at, input)| Some((at, Groups::of(&input.plan, self.query)?)));
+        let groups = Vec::from_iter(groups);
         let mut best: Option<(Replacement, &Description)> = None;
         for view in self.views {
             let attempt = Attempt {
@@ -378,7 +391,7 @@ impl Rewriter<'_> {
                 guards: &self.used.guards,
                 pairings_left: self.pairings_left,
             };
-            match attempt.replace(&block) {
+            match attempt.replace(&block, &groups) {
                 Ok(found) if best.as_ref().is_none_or(|(of, _)| found.rank < of.rank) => {
                     best = Some((found, view));
                 }

@@ -16,6 +16,7 @@ pub mod column_demand;
 pub(crate) mod comparisons;
 mod constant_joins;
 pub mod cse;
+pub(crate) mod default_row;
 pub(crate) mod dependent_joins;
 pub(crate) mod eager_aggregation;
 pub mod equivalences;

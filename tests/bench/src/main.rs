@@ -19,6 +19,7 @@ mod goals;
 #[cfg(target_os = "linux")]
 mod instructions;
 mod live;
+mod matching;
 mod measure;
 mod memory;
 mod mesh;
@@ -68,6 +69,8 @@ enum Command {
     Reads(reads::Options),
     /// Loops in PL/pgSQL beside PostgreSQL 15, and writes with and without a trigger.
     Routines(routines::Options),
+    /// Queries that views answer, or could, beside the same queries without matching.
+    Matching(matching::Options),
     /// Many clients that increment one row, and transactions that change the catalog at the same
     /// time, beside PostgreSQL 15.
     Conflicts(conflicts::Options),
@@ -138,6 +141,7 @@ async fn run(command: Command) -> Result<()> {
         Command::OneShot(options) => one_shot::run(&options).await,
         Command::Reads(options) => reads::run(&options).await,
         Command::Routines(options) => routines::run(&options).await,
+        Command::Matching(options) => matching::run(&options).await,
         Command::Conflicts(options) => conflicts::run(&options).await,
         Command::Catalog(options) => catalog::run(&options).await,
         Command::Expiry(options) => expiry::run(&options).await,

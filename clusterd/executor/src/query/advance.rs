@@ -6,6 +6,7 @@
 //! repeated at the later state, and if the answer is the same, the reads of that run replace the
 //! earlier ones.
 
+use super::coarse::is_stable;
 use super::plan_read::PlanRead;
 use super::{ANY_ANSWER, Budget, finish};
 use crate::prepare::{Sources, preparer};
@@ -13,8 +14,7 @@ use crate::transaction::conflict;
 use crate::transaction::refresh::{RefreshError, keeps_definitions, refresh};
 use fault_injection::Bug;
 use plan::Finishing;
-use repr::Row;
-use repr::SqlError;
+use repr::{FormatCtx, Row, SqlError};
 use session::Attempt;
 use session::adapter::read_point::{ReadPoint, latest_state};
 use session::statement::compiled::{Compiled, CompiledSelect};
@@ -95,10 +95,12 @@ async fn repeat(
         finishing,
         params,
         settings_hash,
+        format,
         answer: _,
         repetition,
     } = query;
-    if *settings_hash != attempt.context.hash || exec.calls_routines() {
+    let reads_only_format = is_stable(exec) && !matches!(repetition, Repetition::OnTables(_));
+    if *settings_hash != attempt.context.hash && !reads_only_format || exec.calls_routines() {
         return Err(SqlError::conflict().into());
     }
     let on_tables = match repetition {
@@ -121,7 +123,12 @@ async fn repeat(
         attempt.txn,
         Transaction::new(TransactionBlock::Explicit, false),
     );
-    let guard = SuspendedTransaction { attempt, own };
+    let format = std::mem::replace(&mut attempt.context.eval.format, *format);
+    let guard = SuspendedTransaction {
+        attempt,
+        own,
+        format,
+    };
     let attempt = &mut *guard.attempt;
     attempt.txn.snapshot_mut().set_read_point(point.clone());
     let scope = attempt.txn.reads_mut().open_scope();
@@ -173,14 +180,16 @@ fn is_same_answer(query: &RepeatableQuery, answer: &[Row]) -> bool {
     first == answer
 }
 
-/// Gives the session its transaction back, also if the statement is cancelled.
+/// Gives the session its transaction and its settings back, also if the statement is cancelled.
 struct SuspendedTransaction<'a, 's> {
     attempt: &'a mut Attempt<'s>,
     own: Transaction,
+    format: FormatCtx,
 }
 
 impl Drop for SuspendedTransaction<'_, '_> {
     fn drop(&mut self) {
         std::mem::swap(self.attempt.txn, &mut self.own);
+        self.attempt.context.eval.format = self.format;
     }
 }

@@ -111,6 +111,7 @@ impl<'a> CoarseQuery<'a> {
             finishing: finishing.clone(),
             params: params.clone(),
             settings_hash: attempt.context.hash,
+            format: attempt.context.eval.format,
             answer,
             repetition,
         };
@@ -119,7 +120,7 @@ impl<'a> CoarseQuery<'a> {
 }
 
 /// Whether only the rows of its tables decide the answer of a query.
-fn is_stable(exec: &SelectExec) -> bool {
+pub(super) fn is_stable(exec: &SelectExec) -> bool {
     !exec.reads_time()
         && !exec.looks_into_catalog()
         && exec.depends_on.iter().all(|id| !id.is_system())

@@ -50,7 +50,57 @@ const SKIPPED_FOR: Duration = Duration::from_secs(1);
 /// and at least for this multiple of the wait, so that the waits stay a small share of all time.
 const SKIPPED_WAITS: u32 = 10;
 
-/// The best view plan whose guards hold for an execution.
+/// The operators of a table plan that decide how much of its inputs it reads.
+#[derive(Default)]
+struct Shape {
+    has_join: bool,
+    /// An operator may need only its first rows.
+    may_stop: bool,
+    /// An aggregate needs all its rows.
+    has_total: bool,
+    has_limit: bool,
+}
+
+impl Shape {
+    fn of(select: &CompiledSelect) -> Shape {
+        let mut shape = Shape {
+            has_limit: select.limit.is_some() || select.exec.finishing.limit.is_some(),
+            ..Shape::default()
+        };
+        let is_extreme =
+            |of: &AggregateExpr| matches!(of.func, AggregateFunc::Min(_) | AggregateFunc::Max(_));
+        if let SelectPath::Batch { mir, .. } = &select.exec.path {
+            mir.visit(&mut |node| match node {
+                Mir::Reduce { aggregates, .. } if !aggregates.iter().all(is_extreme) => {
+                    shape.has_total = true
+                }
+                Mir::Reduce { .. } | Mir::TopK { .. } | Mir::Window { .. } => shape.may_stop = true,
+                Mir::Join { .. } => shape.has_join = true,
+                _ => {}
+            });
+        }
+        shape
+    }
+
+    /// A guess for the choice of the plan. A top-k may lie above the aggregates, or below them.
+    fn reads_a_whole_input(&self) -> bool {
+        self.has_total && !self.has_join || !self.may_stop && !self.has_limit
+    }
+
+    /// Whether the plan visits all rows that its conditions select.
+    fn visits_all_selected_rows(&self) -> bool {
+        !self.has_join && !self.may_stop && !self.has_limit
+    }
+}
+
+/// Whether the conditions of the table plan can stand for its reads, and add no 40001. Under
+/// `read committed`, a failed check only makes the statement run again.
+fn are_conditions_enough(attempt: &Attempt<'_>, select: &CompiledSelect, plan: &ViewPlan) -> bool {
+    attempt.txn.status().is_read_committed()
+        || !plan.matched.changed.is_empty() && Shape::of(select).visits_all_selected_rows()
+}
+
+/// The best view plan whose guards hold for an execution, and whose reads the transaction can check.
 pub fn fitting<'a>(
     attempt: &Attempt<'_>,
     select: &'a CompiledSelect,
@@ -62,6 +112,9 @@ pub fn fitting<'a>(
         params.len() >= select.exec.param_count
             && !attempt.txn.has_own(&plan.shards, point)
             && guards.all(|guard| guard.holds(params, &attempt.context.eval))
+            && (!checks_reads(attempt.txn)
+                || CoarseQuery::is_possible(attempt.txn, &select.exec, point)
+                || are_conditions_enough(attempt, select, plan))
     })
 }
 
@@ -110,10 +163,7 @@ enum Outcome {
 impl<'a> MatchedQuery<'a> {
     /// The answer; `None` if the table plan is to run without a budget.
     pub async fn rows(self, attempt: &mut Attempt<'_>) -> Result<Option<Vec<Row>>, Failure> {
-        let Some(views) = self
-            .views_exec(attempt)
-            .filter(|_| self.can_record_reads(attempt))
-        else {
+        let Some(views) = self.views_exec(attempt) else {
             return Ok(None);
         };
         let (mut work_max, mut patience) = (u64::MAX, None);
@@ -133,7 +183,8 @@ impl<'a> MatchedQuery<'a> {
                 true => self.estimates(attempt, &views).await.iter().sum(),
                 false => BEFORE_WAITING_ROWS,
             };
-            let must_read_more = self.reads_all_input() && of_tables.iter().all(|of| *of > work);
+            let must_read_more = Shape::of(self.select).reads_a_whole_input()
+                && of_tables.iter().all(|of| *of > work);
             if !must_read_more && let Some(rows) = self.on_tables(attempt, work).await? {
                 return Ok(Some(rows));
             }
@@ -182,26 +233,6 @@ impl<'a> MatchedQuery<'a> {
         Some(Cow::Owned(exec))
     }
 
-    /// Whether a commit can check the table plan's reads without its run, and fail no more often.
-    fn can_record_reads(self, attempt: &Attempt<'_>) -> bool {
-        let (txn, exec) = (&*attempt.txn, &self.select.exec);
-        !checks_reads(txn)
-            || CoarseQuery::is_possible(txn, exec, self.point)
-            || self.has_exact_footprint()
-    }
-
-    /// Whether the table plan visits all rows that its conditions select, so that a run could not narrow
-    /// its reads. A query cannot be repeated after the transaction's own writes.
-    fn has_exact_footprint(self) -> bool {
-        let exec = &self.select.exec;
-        let SelectPath::Batch { mir, .. } = &exec.path else {
-            return false;
-        };
-        let mut has_join = false;
-        mir.visit(&mut |node| has_join |= matches!(node, Mir::Join { .. }));
-        !self.plan.matched.changed.is_empty() && !has_join && self.reads_all_input()
-    }
-
     /// Whether the view plan can run on this node without waiting.
     fn are_views_at_hand(self, attempt: &Attempt<'_>) -> bool {
         let (context, catalog) = (PeekContext::of(attempt), self.point.state.catalog());
@@ -217,29 +248,6 @@ impl<'a> MatchedQuery<'a> {
         let paths = estimated_paths(attempt, exec, self.params, self.point).await;
         let paths = paths.into_iter().flatten();
         paths.map(|path| path.estimate.unwrap_or(0)).collect()
-    }
-
-    /// Whether the table plan is sure to read one of its relations to the end.
-    fn reads_all_input(self) -> bool {
-        let SelectPath::Batch { mir, .. } = &self.select.exec.path else {
-            return false;
-        };
-        let (mut may_stop, mut has_join, mut has_total) =
-            (self.finishing.limit.is_some(), false, false);
-        mir.visit(&mut |node| match node {
-            Mir::Reduce { aggregates, .. } => {
-                // An index may give a minimum or a maximum at once.
-                let is_extreme = |of: &AggregateExpr| {
-                    matches!(of.func, AggregateFunc::Min(_) | AggregateFunc::Max(_))
-                };
-                let are_extremes = aggregates.iter().all(is_extreme);
-                (may_stop, has_total) = (may_stop || are_extremes, has_total || !are_extremes);
-            }
-            Mir::TopK { .. } => may_stop = true,
-            Mir::Join { .. } => has_join = true,
-            _ => {}
-        });
-        has_total && !has_join || !may_stop
     }
 
     fn with_work(self, work_rows_max: u64) -> Budget {
@@ -353,7 +361,7 @@ impl<'a> MatchedQuery<'a> {
         if !checks_reads(attempt.txn) || Bug::MatchedReadsUnchecked.is_active() {
             return Ok(true);
         }
-        if self.has_exact_footprint() {
+        if are_conditions_enough(attempt, self.select, self.plan) {
             return bind_reads(attempt, exec, self.params, self.point, None).map(|_| true);
         }
         let Some(query) = CoarseQuery::answered_by_views(attempt.txn, exec, rows) else {

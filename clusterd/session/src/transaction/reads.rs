@@ -17,7 +17,7 @@ use catalog::predicate::{Predicate, RowSelection};
 use optimizer::optimize::{SelectExec, UsedColumns};
 use plan::Finishing;
 use ranges::Ranges;
-use repr::{GlobalId, Row, ShardId, Timestamp};
+use repr::{FormatCtx, GlobalId, Row, ShardId, Timestamp};
 use state::command::Check;
 use state::{Outcome, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -112,8 +112,10 @@ pub struct RepeatableQuery {
     pub exec: SelectExec,
     pub finishing: Finishing,
     pub params: Params,
-    /// The query can be repeated only with the same settings, such as the time zone.
+    /// The settings with which it has run. A query that reads others than `format`, or that is planned
+    /// again, can be repeated only while they are the same.
     pub settings_hash: u64,
+    pub format: FormatCtx,
     pub answer: Vec<Row>,
     pub repetition: Repetition,
 }

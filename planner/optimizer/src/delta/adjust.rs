@@ -6,8 +6,8 @@
 //! that group, and the caller computes the view from its tables.
 
 use super::{Change, union};
-use crate::matching::with_default_row;
 use crate::mir_mfp::{MirMfp, select};
+use crate::transform::default_row::with_default_row;
 use crate::transform::eager_aggregation::Split;
 use crate::transform::scalars::{call, case, int8, numeric, numeric_call, to_numeric};
 use crate::transform::sum_scale::sum_scale;

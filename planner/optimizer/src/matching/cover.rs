@@ -7,6 +7,7 @@
 
 use super::block::{Block, Hoisted};
 use super::description::Description;
+use super::groups::Groups;
 use super::unify::{Constants, Unifier, is_value};
 use super::{Guard, Mismatch, periods};
 use crate::mir_mfp::select;
@@ -50,14 +51,21 @@ pub(super) struct Rank {
 }
 
 impl Attempt<'_> {
-    pub fn replace(self, block: &Block) -> Result<Replacement, Mismatch> {
+    pub fn replace(
+        self,
+        block: &Block,
+        groups: &[(usize, Groups)],
+    ) -> Result<Replacement, Mismatch> {
         let (view, rows) = (self.view.block(), self.view.rows());
         let whole = self.with_pairings(view, block, &mut |pairing, unifier| {
             let columns = view.outputs.iter().cloned().zip(0..);
             let cover = Cover::new(view, block, pairing, columns.collect(), rows, unifier)?;
             cover.into_replacement(self.view, block)
         });
-        whole.or_else(|mismatch| self.replace_groups(block).map_err(|of| of.max(mismatch)))
+        whole.or_else(|mismatch| {
+            self.replace_groups(block, groups)
+                .map_err(|of| of.max(mismatch))
+        })
     }
 
     /// The first success of `replace` with a pairing, which gives the query's input for each input of

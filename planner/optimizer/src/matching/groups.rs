@@ -13,14 +13,15 @@ use super::block::{Block, Hoisted, Input};
 use super::cover::{Attempt, Cover, Rank, Replacement, identical_columns};
 use super::unify::{Unifier, is_value};
 use crate::mir_mfp::select;
+use crate::transform::default_row::{or_default_row, with_default_row};
 use crate::transform::eager_aggregation::{Split, reduce_as};
 use crate::transform::facts::equal_is_identical;
 use crate::transform::scalars::{case, int8, numeric_call, to_numeric, unwidened};
 use fault_injection::Bug;
 use plan::agg::AggregateFunc;
 use plan::{AggregateExpr, KnownFunc, Mir, ScalarExpr};
-use planner::mir::{boxed, expr};
-use repr::{ColumnType, Row};
+use planner::mir::expr;
+use repr::ColumnType;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// An aggregation. Its columns are its keys, followed by its aggregates.
@@ -92,58 +93,20 @@ fn count_of_rows() -> AggregateExpr {
     }
 }
 
-/// The Reduce and the row of an aggregation without GROUP BY, as [`or_default_row`] makes them.
-/// `resolve` looks bindings up.
-pub(crate) fn with_default_row<'a>(
-    node: &'a Mir,
-    resolve: &dyn Fn(&'a Mir) -> &'a Mir,
-) -> Option<(&'a Mir, &'a [ScalarExpr])> {
-    let Mir::Union { inputs } = resolve(node) else {
-        return None;
-    };
-    let [rows, Mir::Map { scalars, .. }] = &inputs[..] else {
-        return None;
-    };
-    let reduce = resolve(rows);
-    let is_total = matches!(reduce, Mir::Reduce { group_key, .. } if group_key.is_empty())
-        && scalars.iter().all(is_value)
-        && or_default_row(rows.clone(), scalars.clone()) == *resolve(node);
-    is_total.then_some((reduce, scalars))
-}
-
-/// The one row of `rows`, or else `default`.
-fn or_default_row(rows: Mir, default: Vec<ScalarExpr>) -> Mir {
-    let one = Mir::Constant {
-        rows: Ok(vec![(Row::default(), 1)]),
-        types: vec![],
-    };
-    let input = boxed(Mir::Project {
-        input: boxed(rows.clone()),
-        outputs: vec![],
-    });
-    let inputs = vec![one, Mir::Negate { input }];
-    let if_empty = Mir::Map {
-        input: boxed(Mir::Union { inputs }),
-        scalars: default,
-    };
-    Mir::Union {
-        inputs: vec![rows, if_empty],
-    }
-}
-
 impl Attempt<'_> {
-    /// Replaces an input of the block that is an aggregation.
-    pub fn replace_groups(self, block: &Block) -> Result<Replacement, Mismatch> {
+    /// Replaces one of the block's `groups`, the inputs that are aggregations.
+    pub fn replace_groups(
+        self,
+        block: &Block,
+        groups: &[(usize, Groups)],
+    ) -> Result<Replacement, Mismatch> {
         let mut mismatch = Mismatch::Inputs;
         let view = self.view.groups().ok_or(mismatch)?;
-        for (at, input) in block.inputs.iter().enumerate() {
-            let Some(query) = Groups::of(&input.plan, self.query) else {
-                continue;
-            };
+        for (at, query) in groups {
             let found = self.with_pairings(&view.input, &query.input, &mut |pairing, unifier| {
-                let pair = || GroupPair::new(self, (view, &query), pairing, unifier.clone());
-                let same = pair()?.as_same_groups(block, at);
-                same.or_else(|of| pair()?.rolled_up(block, at).map_err(|also| also.max(of)))
+                let pair = || GroupPair::new(self, (view, query), pairing, unifier.clone());
+                let same = pair()?.as_same_groups(block, *at);
+                same.or_else(|of| pair()?.rolled_up(block, *at).map_err(|also| also.max(of)))
             });
             match found {
                 Ok(found) => return Ok(found),

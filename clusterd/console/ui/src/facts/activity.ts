@@ -71,11 +71,12 @@ export const statements = query({
   title: "Statements by fingerprint",
   everyMs: 3000,
   sql: `
-    SELECT s.query, r.name AS role, s.calls, s.rows,
+    SELECT s.userid || '/' || s.queryid AS id, s.query, r.name AS role, s.calls, s.rows,
       s.total_exec_time, s.mean_exec_time, s.max_exec_time
     FROM pg_stat_statements s LEFT JOIN mz_roles r ON r.oid = s.userid
     ORDER BY s.total_exec_time DESC LIMIT 500`,
   columns: {
+    id: text,
     query: text,
     role: text,
     calls: number,
@@ -84,6 +85,14 @@ export const statements = query({
     mean_exec_time: number,
     max_exec_time: number,
   },
+});
+
+/** Each read samples the tables of the advised views, so it is rare. */
+export const viewAdvice = query({
+  title: "Advised views",
+  everyMs: 60000,
+  sql: "SELECT userid || '/' || queryid AS id, advice, notices FROM mz_internal.mz_view_advice ORDER BY 1, 2",
+  columns: { id: text, advice: text, notices: text },
 });
 
 export const events = query({

@@ -104,6 +104,15 @@ scenario("a statement says which lock it waits for, and Activity cancels it", as
   await tab.sees("seats");
 });
 
+scenario("a costly statement has the view that would serve it", async (tab) => {
+  await environment.run("CREATE TABLE visits AS SELECT n % 2 AS page FROM generate_series(1, 100000) n");
+  await environment.run("SELECT page, count(*) FROM visits GROUP BY 1");
+  await tab.open("activity", { tab: "Statements" });
+  await tab.page.locator("tr", { hasText: "FROM visits GROUP BY" }).locator("summary").click();
+  await tab.sees("public.visits_by_page");
+  await environment.run("DROP TABLE visits");
+});
+
 scenario("10 million rows, 100 MB and an endless query each get a sentence", async (tab) => {
   await tab.open("sql");
   await tab.run("SELECT * FROM generate_series(1, 10000000)");

@@ -192,6 +192,7 @@ impl<'a> LockingQuery<'a> {
             finishing: finishing.clone(),
             params: params.clone(),
             settings_hash,
+            format: attempt.context.eval.format,
             answer: rows.to_vec(),
             repetition: Repetition::Complete,
         };

@@ -32,14 +32,15 @@ pub(super) fn lines(
         return headline(catalog, plan) + &indented(&text);
     }
     let mut reasons = vec![];
-    for plan in &select.view_plans.plans {
+    let plans = select.view_plans.plans.iter();
+    for plan in plans.filter(|plan| !plan.matched.views.is_empty()) {
         let mut guards = plan.matched.guards.iter();
         let reason = match guards.find(|guard| !guard.holds(params, &attempt.context.eval)) {
             Some(Guard::SameValue { .. }) => "it has another constant than the query",
             Some(Guard::DefaultZone) => "it is computed in UTC, and the session has another zone",
             Some(Guard::DefaultSettings) => "it is computed with other settings than the session's",
             Some(Guard::Boundary { .. }) => "the query's range cuts through one of its periods",
-            None => "the transaction has written to its tables",
+            None => "the transaction must read the tables, so that its commit can check those rows",
         };
         reasons.push((views_of(catalog, plan), reason.to_owned()));
     }

@@ -1,3 +1,4 @@
+import { Code } from "../../components/code";
 import { Badge, Loaded, Share } from "../../components/feedback";
 import { Card, Page, Tabs, type PageProps } from "../../components/layout";
 import { Table, Value } from "../../components/table";
@@ -27,6 +28,7 @@ export function ActivityPage({ params }: PageProps) {
 
 function Statements() {
   const statements = useWatch(activity.statements);
+  const advice = useWatch(activity.viewAdvice);
   const totalMs = sum(statements.rows.map((row) => row.total_exec_time));
   return (
     <Card title="Statements by fingerprint" note="those that have taken the most time">
@@ -35,7 +37,25 @@ function Statements() {
           rows={statements.rows}
           empty="No statement has run yet."
           columns={[
-            { title: "Statement", wide: true, value: (row) => row.query, cell: (row) => <Value value={row.query} /> },
+            {
+              title: "Statement",
+              wide: true,
+              value: (row) => row.query,
+              cell: (row) => (
+                <>
+                  <Value value={row.query} />
+                  {advice.rows
+                    .filter(({ id }) => id === row.id)
+                    .map((view) => (
+                      <details key={view.advice}>
+                        <summary>A view would serve this statement</summary>
+                        <Code text={`${view.advice};`} />
+                        {view.notices}
+                      </details>
+                    ))}
+                </>
+              ),
+            },
             { title: "Role", value: (row) => row.role },
             { title: "Calls", value: (row) => row.calls, format: count },
             { title: "Rows", value: (row) => row.rows, format: count },
