@@ -56,6 +56,8 @@ pub struct Options {
 struct Sessions {
     matching: Sql,
     reference: Sql,
+    /// A planted bug may keep a view from answering.
+    has_bug: bool,
 }
 
 /// Marks the error of a query whose two answers differ.
@@ -73,6 +75,7 @@ pub async fn run(options: &Options) -> Result<()> {
     let sessions = Sessions {
         matching: server.target().connect().await?,
         reference: server.target().connect().await?,
+        has_bug: options.planted.is_some(),
     };
     must(&sessions.matching, SCHEMA).await?;
     must(&sessions.matching, "set clusterd.view_matching = always").await?;
@@ -140,7 +143,7 @@ async fn check_view(
         compare(sessions, &query).await.with_context(context)?;
         let count = "select uses from mz_internal.mz_view_usage where name = 'v'";
         let is_matched = std::mem::replace(&mut uses, sql.one(count).await?.parse()?) < uses;
-        if !is_matched && query.must_match {
+        if !is_matched && query.must_match && !sessions.has_bug {
             let plan = sql.rows(&format!("explain {}", query.text)).await?;
             let lines = Vec::from_iter(plan.rows().iter().flatten().flatten().cloned());
             ensure!(

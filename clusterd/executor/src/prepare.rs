@@ -287,7 +287,7 @@ impl Preparer<'_> {
     ) -> Result<P> {
         for sources in [Sources::Any, Sources::AfterWrites] {
             let planned = plan(sources)?;
-            // Its view plans can be made to see the writes, too.
+            // The view plans of a query can be made to see the writes, too.
             let has_outdated_views = sources == Sources::Any
                 && matches!(compiled(&planned), Compiled::Select(select)
                     if select.view_plans.plans.iter().any(|of| self.attempt.txn.has_own(&of.shards, point)));

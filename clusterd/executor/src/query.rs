@@ -423,9 +423,7 @@ async fn budgeted_answer(
             point,
             budget,
         };
-        if let Some(rows) = Box::pin(query.rows(attempt)).await? {
-            return Ok(Answer::Memory(rows));
-        }
+        return Box::pin(query.rows(attempt)).await;
     }
     let rows = finished_rows(attempt, exec, finishing, params, point, ts, budget).await?;
     if let Some(steps) = select.effects.iter().find_map(Effect::row_steps) {

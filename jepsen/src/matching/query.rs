@@ -80,7 +80,7 @@ impl Query {
     /// Puts the query into a block that has written to the tables.
     fn follow_own_writes(&mut self, dice: &mut Dice, number: u32) {
         let level = dice.pick(&["read committed", "read committed", "serializable"]);
-        self.before = format!("begin isolation level {level}");
+        self.before = format!("set clusterd.isolation = '{level}'; begin isolation level {level}");
         for step in 0..dice.range(1, 3) as u32 {
             let write = shape::write(dice, 100 * (step + 1) + number);
             self.before += &match dice.index(5) {
@@ -89,7 +89,11 @@ impl Query {
                 _ => format!("; {write}"),
             };
         }
-        (self.kind, self.after, self.must_match) = ("after own writes", "rollback", false);
+        (self.kind, self.after, self.must_match) = (
+            "after own writes",
+            "rollback; reset clusterd.isolation",
+            false,
+        );
     }
 
     fn mutate(&mut self, dice: &mut Dice, shape: &mut Shape) -> &'static str {

@@ -181,7 +181,12 @@ impl<'q> Query<'q> {
                 // A page that has scanned a relation must not be followed by many more.
                 let spent = self.runner.work() - before;
                 let has_scanned = spent / WORK_PER_ROW_MAX > rows;
-                rows = (rows.saturating_mul(growth)).max(if has_scanned { spent } else { 0 });
+                let mut next = rows.saturating_mul(growth);
+                // The growth is a guess, so the largest page is tried before the whole plan.
+                if rows.saturating_mul(GROWTH_MIN) <= rows_max {
+                    next = next.min(rows_max);
+                }
+                rows = next.max(if has_scanned { spent } else { 0 });
                 work = rows;
             }
             Ok(None)

@@ -211,7 +211,8 @@ struct Search<'a> {
     /// The query in the latest of `forms`.
     mir: Mir,
     forms: Vec<Hoisted>,
-    has_joins: bool,
+    /// The query has joins, or limits that may turn out to limit nothing.
+    may_change_shape: bool,
     pairings_left: Cell<usize>,
     mismatches: BTreeMap<GlobalId, Mismatch>,
 }
@@ -232,10 +233,10 @@ impl<'a> Search<'a> {
         cluster: ClusterId,
     ) -> Result<Self, SqlError> {
         let (mir, _) = inline_views(mir, catalog, KeepViews::Everything { cluster })?;
-        let (mut has_groups, mut has_joins, mut nodes) = (false, false, 0);
+        let (mut has_groups, mut may_change_shape, mut nodes) = (false, false, 0);
         mir.visit(&mut |node| {
             has_groups |= matches!(node, Mir::Reduce { .. });
-            has_joins |= matches!(node, Mir::Join { .. });
+            may_change_shape |= matches!(node, Mir::Join { .. } | Mir::TopK { .. });
             nodes += 1;
             visit_scalars(node, &mut |e| nodes += expr::size(e));
         });
@@ -250,7 +251,7 @@ impl<'a> Search<'a> {
             views,
             mir,
             forms: vec![],
-            has_joins,
+            may_change_shape,
             pairings_left: Cell::new(PAIRINGS_MAX),
             mismatches: mismatches.collect(),
         })
@@ -265,7 +266,7 @@ impl<'a> Search<'a> {
             let has_grouped = self.views.iter().any(|view| view.is_grouped());
             let may_help = match form {
                 Form::Lowered => !self.views.is_empty(),
-                Form::Logical => self.has_joins && (has_grouped || best.is_none()),
+                Form::Logical => self.may_change_shape && (has_grouped || best.is_none()),
                 Form::Aggregated => has_grouped,
             };
             if !may_help {

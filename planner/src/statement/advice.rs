@@ -143,23 +143,24 @@ impl Advisor<'_> {
         }
         for conjunct in conjuncts {
             let is_own = self.own_type(conjunct).is_some();
-            let compared = Comparison::of(conjunct).filter(|_| !(is_own && keeps_constants));
-            let operand =
-                compared.and_then(
-                    |of| match (self.own_type(of.left), self.own_type(of.right)) {
-                        (Some(ty), None) => Some((of.left, ty, of.is_equality)),
-                        (None, Some(ty)) => Some((of.right, ty, of.is_equality)),
-                        _ => None,
-                    },
-                );
+            let operand = Comparison::of(conjunct).and_then(|of| {
+                match (self.own_type(of.left), self.own_type(of.right)) {
+                    (Some(ty), None) => Some((of.left, ty, of.is_equality)),
+                    (None, Some(ty)) => Some((of.right, ty, of.is_equality)),
+                    _ => None,
+                }
+            });
             match operand {
-                Some((key, _, true)) => draft.add_key(key.to_string(), key.name()),
-                Some((key, SqlType::Timestamp(_) | SqlType::TimestampTz(_), _)) => {
+                // The next query will have another range of time.
+                Some((key, SqlType::Timestamp(_) | SqlType::TimestampTz(_), false)) => {
                     let name = format!("{}_day", key.name());
                     ranges.push((format!("date_trunc('day', {key})"), name));
                 }
+                _ if is_own && (keeps_constants || operand.is_none()) => {
+                    draft.conditions.push(format!("({conjunct})"));
+                }
+                Some((key, _, true)) => draft.add_key(key.to_string(), key.name()),
                 Some((key, ..)) => ranges.push((key.to_string(), key.name())),
-                None if is_own => draft.conditions.push(format!("({conjunct})")),
                 None => return None,
             }
         }
@@ -176,6 +177,16 @@ impl Advisor<'_> {
         let columns = select.items.iter().map(|item| item.value);
         for column in columns.filter(|of| of.is_column() && self.own_type(*of).is_some()) {
             draft.add_key(column.to_string(), column.name());
+        }
+        for table in select
+            .items
+            .iter()
+            .filter_map(|item| item.value.table_of_star())
+        {
+            let all = self.plan(&format!("SELECT {table}.* FROM {}", self.from))?;
+            for name in all.desc.names {
+                draft.add_key(format!("{table}.{}", quote(&name)), name);
+            }
         }
         for aggregate in select.aggregates() {
             let Aggregate { function, rest, .. } = &aggregate;

@@ -38,9 +38,9 @@ const ON: &str = "set clusterd.view_matching = on";
 const OFF: &str = "set clusterd.view_matching = off";
 const BLOCK: &str = "begin";
 const WRITTEN: &str = "begin; update orders set amount = amount + 1 where id = 200";
-const LOOSE_BLOCK: &str = "begin isolation level read committed";
-const LOOSE_WRITTEN: &str =
-    "begin isolation level read committed; update orders set amount = amount + 1 where id = 200";
+const LOOSE_BLOCK: &str =
+    "set clusterd.isolation = 'read committed'; begin isolation level read committed";
+const LOOSE_WRITTEN: &str = "set clusterd.isolation = 'read committed'; begin isolation level read committed; update orders set amount = amount + 1 where id = 200";
 
 /// A name, the largest ratio, and two queries, each after the statements that prepare its session.
 type Case = (&'static str, f64, [(&'static str, &'static str); 2]);

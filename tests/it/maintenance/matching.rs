@@ -30,6 +30,8 @@ const TABLES: &str = "
 const TOTALS: &str = "create materialized view totals as
     select customer, status, count(*), sum(amount) from orders group by 1, 2";
 
+const READ_COMMITTED: &str = "set clusterd.isolation = 'read committed'";
+
 async fn session(node: &Node, matching: &str, setup: &[&str]) -> Sql {
     let sql = node.sql().await;
     for statements in setup {
@@ -81,6 +83,14 @@ fn a_view_answers_filters_roll_ups_subqueries_and_joins() {
             (
                 "select count(o.id) from customers c left join orders o on c.id = customer where c.id < 2 group by c.id",
                 "100 100",
+            ),
+            (
+                "select sum(case when status = 'new' then amount else 0 end) from orders where customer = 7",
+                "75.00",
+            ),
+            (
+                "select count(*) from (select id from orders where customer = 7 offset 0) page",
+                "100",
             ),
         ];
         for (query, expected) in queries {
@@ -196,6 +206,12 @@ fn the_tables_answer_for_a_view_with_an_error() {
         assert_eq!(usage(&sql, "ratios").await, "0 1");
         must(&sql, "delete from orders where id = 0").await;
         assert_eq!(column(&sql, count).await, "100");
+        // The view is not to blame for a query's own error.
+        assert_eq!(
+            sql.state("select 1 / (count(*) - 100) from orders group by customer")
+                .await,
+            "22012"
+        );
         assert_eq!(usage(&sql, "ratios").await, "1 1");
         // No plan depends on a matched view.
         must(
@@ -274,9 +290,10 @@ fn a_block_conflicts_only_if_the_answer_of_a_view_has_changed() {
             interleaved(&own, &other, [&after_write, &change(6), log]).await,
             OK
         );
-        must(&own, "begin isolation level read committed").await;
+        must(&own, READ_COMMITTED).await;
+        must(&own, "begin").await;
         assert!(answers(&own, query).await);
-        must(&own, "commit").await;
+        must(&own, "commit; reset clusterd.isolation").await;
         let drop = "drop materialized view totals";
         assert_eq!(interleaved(&own, &other, [query, drop, log]).await, OK);
     });
@@ -321,11 +338,13 @@ fn a_block_reads_a_view_at_the_cost_of_its_change() {
         must(&sql, "truncate orders").await;
         assert_eq!(column(&sql, paid).await, "");
 
-        must(
-            &sql,
-            "rollback; begin isolation level read committed; delete from orders where id = 7",
-        )
-        .await;
+        for statement in [
+            "rollback",
+            READ_COMMITTED,
+            "begin; delete from orders where id = 7",
+        ] {
+            must(&sql, statement).await;
+        }
         check("select count from spend where name = 'n8'", "100", 20).await;
         check("select count from spend where name = 'n7'", "99", 300).await;
     });

@@ -20,6 +20,7 @@ use super::paths::estimated_paths;
 use super::read_set::checks_reads;
 use super::spill::SpillScope;
 use super::{Budget, bind_reads, finished_rows};
+use batch_executor::Answer;
 use fault_injection::Bug;
 use futures::FutureExt;
 use optimizer::matching::MatchedPlan;
@@ -52,7 +53,7 @@ const SKIPPED_WAITS: u32 = 10;
 
 /// The operators of a table plan that decide how much of its inputs it reads.
 #[derive(Default)]
-struct Shape {
+struct PlanShape {
     has_join: bool,
     /// An operator may need only its first rows.
     may_stop: bool,
@@ -61,11 +62,11 @@ struct Shape {
     has_limit: bool,
 }
 
-impl Shape {
-    fn of(select: &CompiledSelect) -> Shape {
-        let mut shape = Shape {
+impl PlanShape {
+    fn of(select: &CompiledSelect) -> PlanShape {
+        let mut shape = PlanShape {
             has_limit: select.limit.is_some() || select.exec.finishing.limit.is_some(),
-            ..Shape::default()
+            ..PlanShape::default()
         };
         let is_extreme =
             |of: &AggregateExpr| matches!(of.func, AggregateFunc::Min(_) | AggregateFunc::Max(_));
@@ -97,7 +98,7 @@ impl Shape {
 /// `read committed`, a failed check only makes the statement run again.
 fn are_conditions_enough(attempt: &Attempt<'_>, select: &CompiledSelect, plan: &ViewPlan) -> bool {
     attempt.txn.status().is_read_committed()
-        || !plan.matched.changed.is_empty() && Shape::of(select).visits_all_selected_rows()
+        || !plan.matched.changed.is_empty() && PlanShape::of(select).visits_all_selected_rows()
 }
 
 /// The best view plan whose guards hold for an execution, and whose reads the transaction can check.
@@ -158,22 +159,52 @@ enum Outcome {
     OutOfWork,
     /// The table plan has to answer.
     Abandoned,
+    /// The same after an error, or after a wait of this length.
+    Failed(Duration),
 }
 
 impl<'a> MatchedQuery<'a> {
-    /// The answer; `None` if the table plan is to run without a budget.
-    pub async fn rows(self, attempt: &mut Attempt<'_>) -> Result<Option<Vec<Row>>, Failure> {
+    pub async fn rows(self, attempt: &mut Attempt<'_>) -> Result<Answer<Vec<Row>>, Failure> {
+        let waited = match self.within_budgets(attempt).await? {
+            Outcome::Answer(rows) => return Ok(Answer::Memory(rows)),
+            Outcome::Failed(waited) => Some(waited),
+            Outcome::OutOfWork | Outcome::Abandoned => None,
+        };
+        let (exec, budget) = (&self.select.exec, self.budget);
+        let rows = finished_rows(
+            attempt,
+            exec,
+            self.finishing,
+            self.params,
+            self.point,
+            None,
+            budget,
+        )
+        .await?;
+        // The views are to blame only now: the error might have been the query's own.
+        if let Some(waited) = waited {
+            let until =
+                attempt.adapter.host().clock.now() + SKIPPED_FOR.max(waited * SKIPPED_WAITS);
+            self.plan
+                .usage
+                .iter()
+                .for_each(|view| view.note_failure(until));
+        }
+        Ok(rows)
+    }
+
+    /// The first three steps.
+    async fn within_budgets(self, attempt: &mut Attempt<'_>) -> Result<Outcome, Failure> {
         let Some(views) = self.views_exec(attempt) else {
-            return Ok(None);
+            return Ok(Outcome::Abandoned);
         };
         let (mut work_max, mut patience) = (u64::MAX, None);
         if self.select.view_plans.matching != ViewMatching::Always {
             let is_at_hand = self.are_views_at_hand(attempt);
             if is_at_hand {
                 match self.on_views(attempt, &views, FIRST_ROWS, None).await? {
-                    Outcome::Answer(rows) => return Ok(Some(rows)),
-                    Outcome::Abandoned => return Ok(None),
                     Outcome::OutOfWork => {}
+                    outcome => return Ok(outcome),
                 }
             }
             let of_tables = self.estimates(attempt, &self.select.exec).await;
@@ -183,21 +214,16 @@ impl<'a> MatchedQuery<'a> {
                 true => self.estimates(attempt, &views).await.iter().sum(),
                 false => BEFORE_WAITING_ROWS,
             };
-            let must_read_more = Shape::of(self.select).reads_a_whole_input()
+            let must_read_more = PlanShape::of(self.select).reads_a_whole_input()
                 && of_tables.iter().all(|of| *of > work);
             if !must_read_more && let Some(rows) = self.on_tables(attempt, work).await? {
-                return Ok(Some(rows));
+                return Ok(Outcome::Answer(rows));
             }
             let rows = of_tables.iter().sum::<u64>().max(work);
             patience = Some(ROW_TIME * u32::try_from(rows).unwrap_or(u32::MAX));
             work_max = if has_changes { rows } else { u64::MAX };
         }
-        Ok(
-            match self.on_views(attempt, &views, work_max, patience).await? {
-                Outcome::Answer(rows) => Some(rows),
-                Outcome::OutOfWork | Outcome::Abandoned => None,
-            },
-        )
+        self.on_views(attempt, &views, work_max, patience).await
     }
 
     /// The view plan, with the transaction's changes in the places of the relations that stand for them.
@@ -320,32 +346,28 @@ impl<'a> MatchedQuery<'a> {
                 () = clock.sleep(patience) => None,
             },
         };
-        let usage = self.plan.usage.iter();
-        match rows.map(|rows| rows.and_then(|rows| Ok(rows.in_memory()?))) {
-            Some(Ok(rows)) => {
-                if !self.accept(attempt, &rows)? {
-                    return Ok(Outcome::Abandoned);
-                }
-                usage.for_each(|view| view.note_answer());
-                return Ok(Outcome::Answer(rows));
+        let Some(rows) = rows else {
+            return Ok(Outcome::Failed(patience.unwrap_or_default()));
+        };
+        match rows.and_then(|rows| Ok(rows.in_memory()?)) {
+            Ok(rows) if self.accept(attempt, &rows)? => {
+                self.plan.usage.iter().for_each(|view| view.note_answer());
+                Ok(Outcome::Answer(rows))
             }
-            Some(Err(Failure::Sql(error))) if batch_executor::is_out_of_work(&error) => {
-                return Ok(Outcome::OutOfWork);
+            Ok(_) => Ok(Outcome::Abandoned),
+            Err(Failure::Sql(error)) if batch_executor::is_out_of_work(&error) => {
+                Ok(Outcome::OutOfWork)
             }
-            Some(Err(failure)) if Bug::MatchedViewFailsQuery.is_active() => return Err(failure),
-            // The plan fails for a group that it cannot adjust, which is no fault of the view.
-            Some(Err(_)) if !self.plan.matched.changed.is_empty() => {
+            Err(failure) if Bug::MatchedViewFailsQuery.is_active() => Err(failure),
+            Err(_) => {
                 attempt.cancel.check()?;
-                return Ok(Outcome::Abandoned);
+                // A plan with changes fails for a group that it cannot adjust, which is no fault of a view.
+                Ok(match self.plan.matched.changed.is_empty() {
+                    true => Outcome::Failed(Duration::ZERO),
+                    false => Outcome::Abandoned,
+                })
             }
-            Some(Err(_)) | None => attempt.cancel.check()?,
         }
-        let skipped_for = SKIPPED_FOR.max(patience.unwrap_or_default() * SKIPPED_WAITS);
-        for view in usage.map(Arc::as_ref) {
-            view.note_failure();
-            view.skip_until(clock.now() + skipped_for);
-        }
-        Ok(Outcome::Abandoned)
     }
 
     /// Whether the rows of the view plan can be the answer. If so, records the reads of the table plan.

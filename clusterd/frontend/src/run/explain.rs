@@ -35,6 +35,8 @@ use std::fmt::Write;
 use std::sync::Arc;
 use syntax::ast::{ExplainFormat, ExplainStage};
 
+const NO_ADVICE: &str = "-- No view is advised: one serves the query already, or none was found that matches and has large groups.\n";
+
 pub(crate) async fn explain(
     attempt: &mut Attempt<'_>,
     explain: &ExplainPlan,
@@ -69,7 +71,7 @@ pub(crate) async fn explain(
             let search_path = attempt.context.path_setting().to_vec();
             let advice = query::advice::advise(attempt, query, (sql, &search_path), point);
             match &Box::pin(advice).await?[..] {
-                [] => "-- No view would serve this query.\n".to_owned(),
+                [] => NO_ADVICE.to_owned(),
                 advice => matching::advice_script(advice),
             }
         }

@@ -82,14 +82,11 @@ impl ViewUsage {
         self.answers.fetch_add(1, Relaxed);
     }
 
-    /// A query has failed over the view, and has read the tables instead.
-    pub fn note_failure(&self) {
+    /// The tables have answered a query that the view could not. Other queries are spared the attempt
+    /// for a while.
+    pub fn note_failure(&self, skipped_until: Instant) {
         self.failures.fetch_add(1, Relaxed);
-    }
-
-    /// Spares other queries the wait for a view that does not answer.
-    pub fn skip_until(&self, time: Instant) {
-        self.skipped_until.store(time.as_nanos(), Relaxed);
+        self.skipped_until.store(skipped_until.as_nanos(), Relaxed);
     }
 
     pub fn is_skipped(&self, now: Instant) -> bool {

@@ -253,7 +253,7 @@ impl Cover {
         }
     }
 
-    /// Those conjuncts of the query that the view does not enforce, over the new columns.
+    /// The conjuncts of the query that the view does not enforce, over the new columns.
     fn residual<'e>(
         &mut self,
         conjuncts: impl Iterator<Item = &'e ScalarExpr>,

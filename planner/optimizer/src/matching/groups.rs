@@ -60,11 +60,17 @@ impl Groups {
                     ScalarExpr::Column(_) | ScalarExpr::Literal(Ok(_), _)
                 )
                 && !argument.nullable(&input.types);
+            // A known scale only makes a sum cheaper.
+            let func = match &aggregate.func {
+                AggregateFunc::SumDecimal { .. } => AggregateFunc::SumDecimal { scale: None },
+                other => other.clone(),
+            };
             match counts_rows {
                 true => count_of_rows(),
                 false => AggregateExpr {
+                    func,
                     expr: argument,
-                    ..aggregate.clone()
+                    distinct: aggregate.distinct,
                 },
             }
         };

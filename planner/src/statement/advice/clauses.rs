@@ -12,6 +12,10 @@ const CLAUSES: [&str; 11] = [
     "from", "where", "group", "having", "window", "qualify", "order", "limit", "offset", "fetch",
     "for",
 ];
+/// These name no column.
+const WORDS_OF_EXPRESSIONS: [&str; 9] = [
+    "case", "when", "then", "else", "end", "null", "from", "time", "zone",
+];
 const ENDS: [&str; 4] = ["union", "intersect", "except", ";"];
 
 /// Consecutive tokens, with balanced parentheses.
@@ -81,6 +85,14 @@ impl<'a> Text<'a> {
         })
     }
 
+    /// The `t` of `t.*`.
+    pub fn table_of_star(self) -> Option<Text<'a>> {
+        let [table @ .., dot, star] = self.0 else {
+            return None;
+        };
+        (dot.is(".") && star.is("*")).then_some(Text(table))
+    }
+
     /// The number of an output column that stands in GROUP BY.
     pub fn position(self) -> Option<usize> {
         let [number] = self.0 else { return None };
@@ -93,9 +105,9 @@ impl<'a> Text<'a> {
             !self
                 .0
                 .get(at + 1)
-                .is_some_and(|next| next.is_any(&["(", "."]))
+                .is_some_and(|next| next.is_any(&["(", ".", "time"]))
                 && (*at == 0 || !self.0[at - 1].is_any(&["::", ":", "as"]))
-                && !self.0[*at].is_any(&["at", "time", "zone", "end", "null"])
+                && !self.0[*at].is_any(&WORDS_OF_EXPRESSIONS)
                 || at + 1 == self.0.len() && self.is_column()
         };
         let mut columns = (0..self.0.len()).rev().filter(is_column);

@@ -6,7 +6,7 @@ use super::{TABLES, answers, session};
 use crate::concurrency::write_locks::must;
 use crate::support::node::{Node, column, run};
 
-const NONE: &str = "-- No view would serve this query.";
+const NONE: &str = "-- No view is advised: one serves the query already, or none was found that matches and has large groups.";
 
 async fn advice(sql: &Sql, query: &str) -> String {
     let answer = sql.rows(&format!("explain (advice) {query}")).await;
@@ -29,6 +29,7 @@ fn the_advised_view_answers_its_query() {
             "select c.id, c.name, count(o.id) from customers c left join orders o on o.customer = c.id group by c.id",
             "select count(*) filter (where amount > 1) from orders where id % 1000 = 5 /* few */",
             "select distinct status from orders",
+            "select c.*, count(*) from customers c join orders o on o.customer = c.id group by c.id",
             r#"select max("select") from "a ""b""; --" where "x ""y""" = 1"#,
         ] {
             let (expected, script) = (column(&sql, query).await, advice(&sql, query).await);
@@ -44,6 +45,7 @@ fn the_advised_view_answers_its_query() {
         for query in [
             "select * from orders where customer = 7",
             "select id, sum(amount) from orders group by id",
+            "select count(*) from orders where at between '2026-01-01 10:17' and '2026-01-09 10:17'",
             "select count(*) from orders where at > now() - interval '1 hour'",
         ] {
             assert_eq!(advice(&sql, query).await, NONE, "{query}");
