@@ -276,18 +276,17 @@ impl Deriver<'_> {
             group_key: key.to_vec(),
             aggregates: vec![],
         };
-        let of_touched = |rows: Mir| {
-            let input = boxed(Mir::Join {
-                inputs: vec![rows, touched.clone()],
-                equivalences: equivalences.clone(),
+        let rows = Mir::Project {
+            input: boxed(Mir::Join {
+                inputs: vec![input.clone(), touched],
+                equivalences,
                 implementation: JoinImplementation::Unimplemented,
-            });
-            let outputs = (0..arity).collect();
-            over(new, Mir::Project { input, outputs })
+            }),
+            outputs: (0..arity).collect(),
         };
         Some(Change {
-            inserted: vec![of_touched(input.clone())],
-            deleted: vec![of_touched(change.undone_in(input))],
+            deleted: vec![over(new, change.undone_in(&rows))],
+            inserted: vec![over(new, rows)],
         })
     }
 }
