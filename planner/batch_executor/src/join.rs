@@ -261,7 +261,7 @@ impl<'q> Query<'q> {
             0 => Cow::Borrowed(only),
             1 if only.is_empty() => Cow::Borrowed(only),
             _ => {
-                let mut all = self.restriction_by_subqueries(inputs, &classes, &then);
+                let mut all = self.restriction_by_subqueries(inputs, &classes, &then)?;
                 all.extend(only.clone());
                 Cow::Owned(all)
             }

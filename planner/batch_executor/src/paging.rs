@@ -205,7 +205,7 @@ impl<'q> Query<'q> {
         only: &Restriction,
     ) -> Result<Option<Driver<'q>>, SqlError> {
         let mut drivers = vec![];
-        for (base, block) in self.driver_candidates(base, block, terms.to_vec(), only) {
+        for (base, block) in self.driver_candidates(base, block, terms.to_vec(), only)? {
             let block = self.planner.at_this_time(block);
             let first = demand(&terms[..block.output_arity()], 1);
             let ordered = match (Stored::of(base), first.map(&|e| over_input(&block, e))) {
@@ -324,7 +324,7 @@ impl<'q> Query<'q> {
         {
             return Ok(page);
         }
-        let Some(column) = self.paging_column(base) else {
+        let Some(column) = self.paging_column(base)? else {
             let (only, block) = only.below(block);
             return self.build_demanded(base, &only, block, Some(rows));
         };
@@ -345,9 +345,9 @@ impl<'q> Query<'q> {
 
     /// A column by which a plan without an order can be paged: a unique key of a relation, or else
     /// any column of a relation. `None` if the plan does not need pages to stop early.
-    fn paging_column(&mut self, base: &'q Mir) -> Option<usize> {
+    fn paging_column(&mut self, base: &'q Mir) -> Result<Option<usize>, SqlError> {
         if !is_costly_by_row(base, &self.scope) || output_order(base).is_some() {
-            return None;
+            return Ok(None);
         }
         let (types, mut candidates) = (base.types(), vec![]);
         for (column, ty) in types.iter().enumerate() {
@@ -355,7 +355,7 @@ impl<'q> Query<'q> {
                 Mfp::identity(types.len()),
                 vec![Term::of(&ascending(column))],
             );
-            let drivers = self.driver_candidates(base, &block, terms, &Restriction::NONE);
+            let drivers = self.driver_candidates(base, &block, terms, &Restriction::NONE)?;
             // System relations and lists of values are small, and their users expect their order.
             let driver = drivers.first().filter(|_| !has_padding(&ty.ty));
             let Some((stored, block)) =
@@ -371,7 +371,7 @@ impl<'q> Query<'q> {
             let mut unique = indexes.iter().filter(|of| of.kind == IndexKind::Unique);
             candidates.push((!unique.any(|index| index.key.starts_with(&key)), column));
         }
-        candidates.into_iter().min().map(|(_, column)| column)
+        Ok(candidates.into_iter().min().map(|(_, column)| column))
     }
 }
 

@@ -18,10 +18,11 @@ use super::pipeline::Pipeline;
 use super::restriction::Restriction;
 use super::scope::Scope;
 use super::spill::spool::Materialized;
+use super::work::unless_failed;
 use plan::mfp::Mfp;
 use plan::mir::{Id, Mir};
 use plan::scalar::ScalarExpr;
-use repr::{Row, SqlType};
+use repr::{Row, SqlError, SqlType};
 use std::collections::BTreeMap;
 
 /// How deep [`has_bounded_rows`] looks: an aggregate without GROUP BY is two unions around a reduction.
@@ -93,7 +94,7 @@ impl<'q> Query<'q> {
         inputs: &'q [Mir],
         classes: &Classes<'_>,
         then: &Mfp,
-    ) -> Restriction {
+    ) -> Result<Restriction, SqlError> {
         let mut filter = conditions(then);
         for class in classes.members {
             // The join compares these types in another way than `=` does.
@@ -116,7 +117,7 @@ impl<'q> Query<'q> {
             };
             if filter.iter().any(relates)
                 && has_bounded_rows(plan, &self.scope)
-                && let Some(row) = self.only_row(unarranged(plan))
+                && let Some(row) = self.only_row(unarranged(plan))?
             {
                 let literal = |(at, value): (usize, _)| {
                     (at, ScalarExpr::literal(value, classes.types[at].ty.clone()))
@@ -132,7 +133,7 @@ impl<'q> Query<'q> {
                 only.push_condition(condition);
             }
         }
-        only
+        Ok(only)
     }
 
     /// The rows of a join's input, if [`Query::restriction_by_subqueries`] has computed them.
@@ -142,20 +143,21 @@ impl<'q> Query<'q> {
 
     /// `None` unless the plan has exactly one row. An error is left to the join, which may not need
     /// the plan.
-    fn only_row(&mut self, plan: &'q Mir) -> Option<Row> {
+    fn only_row(&mut self, plan: &'q Mir) -> Result<Option<Row>, SqlError> {
         // In a recursion, the same plan has other rows in each round.
         if self.scope.is_in_recursion() {
-            return None;
+            return Ok(None);
         }
         if self.subqueries.find(plan).is_none() {
-            let rows = self.build(plan, &Restriction::NONE).ok()?;
-            let rows = self.gathered(self.ensure_consolidated(rows).ok()?).ok()?;
-            self.subqueries.0.push((plan, rows));
+            let rows = self.build(plan, &Restriction::NONE);
+            let rows = rows.and_then(|rows| self.gathered(self.ensure_consolidated(rows)?));
+            let rows = unless_failed(rows)?;
+            self.subqueries.0.extend(rows.map(|rows| (plan, rows)));
         }
-        let Materialized::Memory(rows) = self.subqueries.find(plan)? else {
-            return None;
+        let Some(Materialized::Memory(rows)) = self.subqueries.find(plan) else {
+            return Ok(None);
         };
-        (rows.rows.len() == 1 && rows.diffs.get(0) == 1).then(|| rows.rows.get(0).to_row())
+        Ok((rows.rows.len() == 1 && rows.diffs.get(0) == 1).then(|| rows.rows.get(0).to_row()))
     }
 }
 

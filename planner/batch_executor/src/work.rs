@@ -23,6 +23,19 @@ pub fn is_out_of_work(error: &SqlError) -> bool {
     error.cause == Some(Cause::OutOfWork)
 }
 
+/// The result of work that the query can do without. A fault of the disk still ends the query.
+pub(super) fn unless_failed<T>(result: Result<T, SqlError>) -> Result<Option<T>, SqlError> {
+    const FAULTS: [SqlState; 3] = [
+        SqlState::DISK_FULL,
+        SqlState::IO_ERROR,
+        SqlState::DATA_CORRUPTED,
+    ];
+    match result {
+        Err(error) if FAULTS.contains(&error.sqlstate) => Err(error),
+        result => Ok(result.ok()),
+    }
+}
+
 pub(super) struct Work {
     rows: AtomicU64,
     /// The count at which the current attempt is given up.

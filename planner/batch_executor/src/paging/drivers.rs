@@ -14,6 +14,7 @@ use fault_injection::Bug;
 use plan::mfp::Mfp;
 use plan::mir::{Id, Mir};
 use plan::scalar::ScalarExpr;
+use repr::SqlError;
 
 /// The most operators that are visited in search of drivers.
 const VISITS_MAX: usize = 64;
@@ -23,7 +24,8 @@ pub(super) type Candidate<'q> = (&'q Mir, Mfp);
 
 struct DriverSearch<'s, 'q> {
     query: &'s mut Query<'q>,
-    found: Vec<Candidate<'q>>,
+    /// The search ends with the first fault.
+    found: Result<Vec<Candidate<'q>>, SqlError>,
     visits: usize,
 }
 
@@ -35,10 +37,10 @@ impl<'q> Query<'q> {
         block: &Mfp,
         terms: Vec<Term>,
         only: &Restriction,
-    ) -> Vec<Candidate<'q>> {
+    ) -> Result<Vec<Candidate<'q>>, SqlError> {
         let mut search = DriverSearch {
             query: self,
-            found: vec![],
+            found: Ok(vec![]),
             visits: 0,
         };
         let mut filter = block.clone();
@@ -78,8 +80,9 @@ impl<'q> DriverSearch<'_, 'q> {
                 let arity = block.output_arity();
                 let terms = terms.into_iter().take(below.len()).map(|term| term.expr);
                 let block = only.filter(block).map(terms);
-                self.found
-                    .push((base, block.project(arity..arity + below.len())));
+                if let Ok(found) = &mut self.found {
+                    found.push((base, block.project(arity..arity + below.len())));
+                }
             }
             Mir::Get {
                 id: Id::Local(id), ..
@@ -104,7 +107,14 @@ impl<'q> DriverSearch<'_, 'q> {
             } => {
                 let classes = Classes::new(inputs, equivalences);
                 let block = self.query.planner.at_this_time(block);
-                let mut only = (self.query).restriction_by_subqueries(inputs, &classes, &block);
+                let mut only =
+                    match (self.query).restriction_by_subqueries(inputs, &classes, &block) {
+                        Ok(only) => only,
+                        Err(fault) => {
+                            self.found = Err(fault);
+                            return;
+                        }
+                    };
                 only.extend(moved);
                 for (at, input) in inputs.iter().enumerate() {
                     let own = |e: &ScalarExpr| classes.over_input(e, at);

@@ -57,7 +57,7 @@ impl Attempt<'_> {
         groups: &[(usize, Groups)],
     ) -> Result<Replacement, Mismatch> {
         let (view, rows) = (self.view.block(), self.view.rows());
-        let whole = self.with_pairings(view, block, &mut |pairing, unifier| {
+        let whole = self.with_pairings(view, block, |pairing, unifier| {
             let columns = view.outputs.iter().cloned().zip(0..);
             let cover = Cover::new(view, block, pairing, columns.collect(), rows, unifier)?;
             cover.into_replacement(self.view, block)
@@ -74,7 +74,7 @@ impl Attempt<'_> {
         self,
         view: &Block,
         query: &Block,
-        replace: &mut dyn FnMut(&[usize], Unifier) -> Result<T, Mismatch>,
+        mut replace: impl FnMut(&[usize], Unifier) -> Result<T, Mismatch>,
     ) -> Result<T, Mismatch> {
         let mut mismatch = Mismatch::Inputs;
         if view.inputs.len() > query.inputs.len() {

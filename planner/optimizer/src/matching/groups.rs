@@ -109,9 +109,9 @@ impl Attempt<'_> {
         let mut mismatch = Mismatch::Inputs;
         let view = self.view.groups().ok_or(mismatch)?;
         for (at, query) in groups {
-            let found = self.with_pairings(&view.input, &query.input, &mut |pairing, unifier| {
+            let found = self.with_pairings(&view.input, &query.input, |pairing, unifier| {
                 let pair = || GroupPair::new(self, (view, query), pairing, unifier.clone());
-                let same = pair()?.as_same_groups(block, *at);
+                let same = pair()?.with_same_groups(block, *at);
                 same.or_else(|of| pair()?.rolled_up(block, *at).map_err(|also| also.max(of)))
             });
             match found {
@@ -178,7 +178,7 @@ impl<'a> GroupPair<'a> {
     }
 
     /// Whether each group of the query is a single row of the cover.
-    fn has_same_groups(&self) -> bool {
+    fn hwith_same_groups(&self) -> bool {
         let (inputs, outputs) = (self.cover.inputs(), &self.attempt.view.block().outputs);
         let types = Vec::from_iter(inputs.iter().flat_map(Mir::types));
         let view_key = (0..self.view.key_count()).map(|at| column_of(outputs, at));
@@ -222,10 +222,10 @@ impl<'a> GroupPair<'a> {
 
     /// The view's HAVING clause and outputs become a view over the query's aggregation, which is the
     /// input `at` of `block`.
-    fn as_same_groups(mut self, block: &Block, at: usize) -> Result<Replacement, Mismatch> {
+    fn with_same_groups(mut self, block: &Block, at: usize) -> Result<Replacement, Mismatch> {
         let (view, query, above) = (self.view, self.query, self.attempt.view.block());
         let exact_keys = (query.input.outputs.iter()).all(|key| is_exact(key, &query.input.types));
-        if !exact_keys || !self.has_same_groups() {
+        if !exact_keys || !self.hwith_same_groups() {
             return Err(Mismatch::Inputs);
         }
         // Pairs of equal columns of the two aggregations: the view's and the query's.
