@@ -4,6 +4,7 @@
 mod actions;
 
 use crate::prepare::block_in_place_if;
+use crate::transaction::deferrable_keys::check_statement_keys;
 use crate::transaction::references::{check_deferred, check_owed, check_own_removals};
 use actions::CallingAction;
 use repr::Row;
@@ -22,6 +23,7 @@ pub async fn settle_references(
     attempt: &mut Attempt<'_>,
     point: &ReadPoint,
 ) -> Result<(), Failure> {
+    check_statement_keys(attempt, point)?;
     let count = attempt.txn.references().noted().count();
     if count == 0 {
         return Ok(());

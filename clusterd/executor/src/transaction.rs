@@ -18,6 +18,7 @@ pub mod catalog_ops;
 pub mod claims;
 pub mod commit;
 pub mod conflict;
+pub(crate) mod deferrable_keys;
 pub mod durable_locks;
 pub(crate) mod legacy_locks;
 pub mod load;

@@ -1,7 +1,7 @@
 //! Writes whose rows pass BEFORE or INSTEAD OF triggers, or whose routines may change their table in the meantime.
 
 use super::{
-    TableWrite, changes_of, in_written_order, merge, upsert, with_defaults, write_changes,
+    TableWrite, changes_of, in_written_order, merge, upsert, with, with_defaults, write_changes,
 };
 use crate::query::read_rows;
 use crate::trigger::Firing;
@@ -29,6 +29,8 @@ pub(super) async fn write_by_row(
     let (dml, mut count, mut returned) = (write.dml, 0, vec![]);
     // The savepoint of the calls has to precede the first row.
     attempt.protect_calls();
+    attempt.txn.current_mut().begin_writing_by_row();
+    with::write_pending(attempt, write.point)?;
     let mut written = HashSet::new();
     for row in each_copy(rows) {
         attempt.cancel.check()?;
@@ -49,6 +51,7 @@ pub(super) async fn write_by_row(
             written.extend(changed.updates.iter().map(|(row, _)| row.clone()));
         }
         let (added, rows) = write_changes(attempt, write, changed).await?;
+        with::write_pending(attempt, write.point)?;
         count += added;
         returned.extend(rows);
     }
@@ -72,6 +75,11 @@ pub(super) async fn write_instead(
     let rows = read_rows(attempt, &dml.exec, params, point, None).await?;
     let mut rows = with_defaults(attempt, write, in_written_order(attempt, write, rows)?).await?;
     if let Some(firing) = write.firing {
+        if attempt.txn.current().pending().is_some() && firing.planned().call_by_row() {
+            attempt.protect_calls();
+            attempt.txn.current_mut().begin_writing_by_row();
+            with::write_pending(attempt, point)?;
+        }
         rows = before_rows(attempt, firing, dml.kind, rows, write.arity()).await?;
     }
     let old_columns = if dml.kind == DmlKind::Update {

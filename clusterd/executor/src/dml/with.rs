@@ -1,7 +1,8 @@
 //! Statements with data-modifying WITH queries.
 //!
 //! All parts of such a statement read the state before it. So their changes are collected, and
-//! written together when every part has run.
+//! written together when every part has run. Only BEFORE triggers that run queries need them earlier: as
+//! in PostgreSQL, they see all rows that the statement has changed so far.
 
 use crate::dml;
 use crate::query::{rows_wanted, select_rows, select_set};
@@ -31,30 +32,41 @@ pub async fn run_in_parts(
     }
     attempt.txn.current_mut().begin_parts();
     let done = run_parts(attempt, with, params, point).await;
-    let pending = attempt.txn.current_mut().end_parts();
-    let output = done?;
+    let written = done.and_then(|output| write_pending(attempt, point).map(|()| output));
+    attempt.txn.current_mut().end_parts();
+    written
+}
+
+/// Writes the changes of the parts so far to the transaction, if the statement has parts.
+pub(super) fn write_pending(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<(), Failure> {
+    let Some(pending) = attempt.txn.current_mut().pending_mut() else {
+        return Ok(());
+    };
+    let (tables, changes) = (
+        BTreeSet::from_iter(pending.tables()),
+        pending.take_unwritten(),
+    );
     let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
-    let written: BTreeSet<GlobalId> = pending.0.values().map(|table| table.item).collect();
     let refers = |table: &GlobalId| {
         let mut keys = catalog.rules.foreign_keys(*table);
-        keys.any(|key| written.contains(&key.references))
+        keys.any(|key| tables.contains(&key.references))
     };
-    if written.iter().any(refers) {
+    if tables.iter().any(refers) {
         // One part may have inserted the rows that those of another part refer to.
         attempt.txn.references_mut().find_own_rows();
     }
-    for (shard, table) in pending.0 {
-        let item = catalog.item(table.item).ok_or(Failure::CatalogMoved)?;
-        scratch::write(
+    for of in changes {
+        let item = catalog.item(of.item).ok_or(Failure::CatalogMoved)?;
+        scratch::write_now(
             attempt,
             point,
             item,
-            shard,
-            table.updates,
+            of.shard,
+            of.updates,
             WriteKind::Change,
         )?;
     }
-    Ok(output)
+    Ok(())
 }
 
 async fn run_parts(
@@ -136,6 +148,9 @@ async fn run_write(
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
+    if let Some(pending) = attempt.txn.current_mut().pending_mut() {
+        pending.begin_part();
+    }
     match write {
         Compiled::Dml(dml) => dml::dml(attempt, dml, params, point).await,
         Compiled::With(with) => Box::pin(run_parts(attempt, with, params, point)).await,

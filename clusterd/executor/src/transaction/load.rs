@@ -110,7 +110,7 @@ pub fn finish(
     claim_table(attempt.txn, point, item, target);
     let (context, txn) = (&*attempt.context, &mut *attempt.txn);
     if txn.status().is_block() {
-        txn.references_mut().note_keys(item);
+        txn.references_mut().note_keys(item, false);
     }
     // The load may delete rows that the transaction has inserted, whose keys must still be free
     // then.

@@ -2,9 +2,9 @@
 //! [`session::transaction::references`] explains what is noted, and why.
 
 use crate::transaction::claims::{LOCKS_MAX, identifies_rows};
-use crate::transaction::rejection::{self, values_text};
+use crate::transaction::deferrable_keys::check_unchecked;
+use crate::transaction::rejection::values_text;
 use crate::transaction::scratch::show_writes;
-use catalog::ItemKind;
 use catalog::rules::ForeignKey;
 use fault_injection::Bug;
 use repr::error::Result;
@@ -20,7 +20,6 @@ use session::transaction::references::link::{ForeignKeyValue, Link};
 use session::transaction::references::noted::FirstUses;
 use session::transaction::references::{DeferredKeys, KEYS_LISTED_MAX, Name, ROWS_PER_CHECK, Side};
 use session::transaction::row_access::{CoveredBy, RowAccess};
-use state::Outcome;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use table_engine::shard::KeySpace;
@@ -131,76 +130,6 @@ pub(crate) fn check_deferred(
         };
         for key in keys {
             check_key(attempt, &link, &key, side, point)?;
-        }
-    }
-    Ok(())
-}
-
-/// Checks that the transaction has not left duplicates of these keys, or of any.
-fn check_unchecked(
-    attempt: &mut Attempt<'_>,
-    keys: Option<&[GlobalId]>,
-    point: &ReadPoint,
-) -> Result<()> {
-    let (state, ts) = attempt.txn.snapshot().view(point);
-    let (state, deferred) = (
-        &Arc::clone(state),
-        attempt.txn.references().were_unchecked().clone(),
-    );
-    let deferred = deferred.iter();
-    for (table, key) in deferred.filter(|(_, key)| keys.is_none_or(|keys| keys.contains(key))) {
-        // The table or the constraint may have been dropped since.
-        let Some(ItemKind::Table(table)) = state.catalog().item(*table).map(|item| &item.kind)
-        else {
-            continue;
-        };
-        let space = table.keys.iter().position(|known| known.id == *key);
-        let (Some(shard), Some(space)) = (state.shard(table.shard), space) else {
-            continue;
-        };
-        let mut duplicate = None;
-        if attempt.txn.writes().has_loads() {
-            duplicate = host::block_in_place(|| {
-                shard
-                    .read(CoveredBy::KeyChecks)
-                    .check_unique(space, ts, &|| true)
-            })?
-            .and_then(|unique| unique.err());
-        }
-        let mut keys = attempt
-            .txn
-            .rows_added_to(table.shard)
-            .filter_map(|row| shard.key_spaces()[space].key(row.as_ref()));
-        while duplicate.is_none()
-            && let Some(key) = keys.next()
-        {
-            attempt.cancel.check()?;
-            duplicate = (shard
-                .read(CoveredBy::KeyChecks)
-                .count_key(space, key.as_ref(), ts)?
-                > 1)
-            .then_some(key);
-        }
-        drop(keys);
-        if let Some(key) = duplicate {
-            if attempt.txn.records_reads() {
-                attempt.txn.read(Read::Key {
-                    shard: table.shard,
-                    space: space as u32,
-                    key: key.clone(),
-                });
-            }
-            let found = Outcome::UniqueViolation {
-                shard: table.shard,
-                space: space as u32,
-                key,
-            };
-            return Err(rejection::rejection(
-                attempt.context,
-                attempt.txn,
-                found,
-                state,
-            ));
         }
     }
     Ok(())

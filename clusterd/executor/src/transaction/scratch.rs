@@ -35,14 +35,26 @@ pub fn write(
     updates: Vec<(Row, Diff)>,
     kind: WriteKind,
 ) -> Result<()> {
-    let truncate = kind == WriteKind::Replace;
-    if updates.is_empty() && !truncate {
+    if updates.is_empty() && kind != WriteKind::Replace {
         return Ok(());
     }
     if let Some(pending) = attempt.txn.current_mut().pending_mut() {
         pending.add(item, shard, updates);
         return Ok(());
     }
+    write_now(attempt, point, item, shard, updates, kind)
+}
+
+/// As [`write()`], but a statement with WITH queries does not hold the changes back.
+pub fn write_now(
+    attempt: &mut Attempt<'_>,
+    point: &ReadPoint,
+    item: &Item,
+    shard: ShardId,
+    updates: Vec<(Row, Diff)>,
+    kind: WriteKind,
+) -> Result<()> {
+    let truncate = kind == WriteKind::Replace;
     let catalog = Arc::clone(attempt.txn.snapshot().view(point).0.catalog());
     attempt
         .txn
@@ -70,8 +82,9 @@ pub fn write_unlinked(
         return Err(transaction_too_large());
     }
     attempt.txn.reserve(attempt.memory, bytes, 0)?;
-    if attempt.txn.status().is_block() {
-        attempt.txn.references_mut().note_keys(item);
+    let by_row = attempt.txn.current().writes_by_row();
+    if attempt.txn.status().is_block() && attempt.txn.references_mut().note_keys(item, by_row) {
+        (attempt.txn.current_mut()).note_unchecked_rows(item.id, &updates);
     }
     claim(attempt, point, item, &updates, kind);
     remember_own_keys(attempt.txn, point, shard, &updates);

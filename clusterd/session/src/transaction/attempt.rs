@@ -142,7 +142,11 @@ impl Transaction {
         } = start;
         drop(self.reads.close_scope(reads));
         // A cancel may have ended the attempt between two parts of a WITH statement.
-        drop((self.current.end_parts(), self.current.take_events()));
+        self.current.end_parts();
+        drop((
+            self.current.take_events(),
+            self.current.end_writing_by_row(),
+        ));
         self.current.thaw();
         self.writes.truncate_claims(claims);
         self.references.forget_uses(key_uses);

@@ -23,6 +23,8 @@ pub struct CurrentStatement {
     computed_rows: BTreeMap<GlobalId, Arc<Vec<(Row, Diff)>>>,
     /// The changes of a WITH statement. None of its parts sees them.
     pending: Option<Pending>,
+    /// Set if the statement writes row by row: its new rows whose DEFERRABLE keys wait for its end, each with its table.
+    unchecked_rows: Option<Vec<(GlobalId, Row)>>,
     /// The origin of the keys that a COPY FROM is writing, for error messages.
     copied: Option<CopiedKeys>,
     /// Whether the statement does nothing but call routines, so that they need not be pinned.
@@ -93,6 +95,25 @@ impl CurrentStatement {
 
     pub fn take_events(&mut self) -> Vec<TableEvents> {
         std::mem::take(&mut self.events)
+    }
+
+    /// From now on, DEFERRABLE keys are checked at the end of the statement instead of with each write.
+    pub fn begin_writing_by_row(&mut self) {
+        self.unchecked_rows.get_or_insert_default();
+    }
+
+    pub fn writes_by_row(&self) -> bool {
+        self.unchecked_rows.is_some()
+    }
+
+    pub fn note_unchecked_rows(&mut self, table: GlobalId, updates: &[(Row, Diff)]) {
+        let added = updates.iter().filter(|(_, diff)| *diff > 0);
+        (self.unchecked_rows.get_or_insert_default())
+            .extend(added.map(|(row, _)| (table, row.clone())));
+    }
+
+    pub fn end_writing_by_row(&mut self) -> Vec<(GlobalId, Row)> {
+        self.unchecked_rows.take().unwrap_or_default()
     }
 
     pub fn only_calls(&self) -> bool {
@@ -192,10 +213,9 @@ impl CurrentStatement {
         self.pending = Some(Pending::default());
     }
 
-    /// Returns the changes of all parts.
-    pub fn end_parts(&mut self) -> Pending {
+    pub fn end_parts(&mut self) {
         (self.computed_rows).retain(|id, _| [OLD_ROWS, NEW_ROWS].contains(id));
-        self.pending.take().unwrap_or_default()
+        self.pending = None;
     }
 
     pub fn pending(&self) -> Option<&Pending> {

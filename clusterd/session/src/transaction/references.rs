@@ -303,13 +303,19 @@ impl References {
     }
 
     /// Notes which keys of a table are checked at COMMIT. Called before each write to it.
-    pub fn note_keys(&mut self, item: &Item) {
+    ///
+    /// A statement that writes `by_row` leaves all DEFERRABLE keys unchecked. Returns whether it has to check some of
+    /// them at its end.
+    pub fn note_keys(&mut self, item: &Item, by_row: bool) -> bool {
         let ItemKind::Table(table) = &item.kind else {
-            return;
+            return false;
         };
+        let mut has_late_check = false;
         for (space, key) in (0..).zip(&table.keys) {
             let of = (table.shard, space);
-            let is_deferred = self.is_deferred(key.id, key.kind.deferral());
+            let is_late = by_row && self.is_due_after_statement(key.id, key.kind.deferral());
+            let is_deferred = is_late || self.is_deferred(key.id, key.kind.deferral());
+            has_late_check |= is_late;
             self.were_unchecked
                 .extend(is_deferred.then_some((item.id, key.id)));
             if is_deferred != self.unchecked.contains(&of) {
@@ -321,6 +327,12 @@ impl References {
                 };
             }
         }
+        has_late_check
+    }
+
+    /// Whether the constraint is DEFERRABLE, and not deferred.
+    pub fn is_due_after_statement(&self, constraint: GlobalId, deferral: Deferral) -> bool {
+        deferral != Deferral::NotDeferrable && !self.is_deferred(constraint, deferral)
     }
 
     pub fn is_deferred(&self, constraint: GlobalId, deferral: Deferral) -> bool {
