@@ -394,6 +394,7 @@ async fn budgeted_answer(
     }
     let ts = match &select.as_of {
         Some(as_of) => {
+            past::check_calls_no_routines(select)?;
             let ts = as_of_timestamp(attempt.adapter, attempt.context, as_of, params, point);
             Some(Box::pin(ts).await?)
         }

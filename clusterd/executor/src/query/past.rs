@@ -7,6 +7,7 @@ use repr::error::Result;
 use repr::{GlobalId, SqlError, Timestamp};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
+use session::statement::calls::select_calls_routines;
 use session::statement::compiled::{Compiled, CompiledSelect};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,6 +39,17 @@ pub(crate) fn plan_for_past(
         }
         Some(_) | None => Ok(None),
     }
+}
+
+/// The statements of a routine read the present, so their results do not fit the rows of another time.
+pub(crate) fn check_calls_no_routines(select: &CompiledSelect) -> Result<()> {
+    if select_calls_routines(select) {
+        return Err(SqlError::unsupported(
+            "AS OF with a function that runs statements",
+            "Put the call into a materialized view WITH (RETAIN HISTORY), or write the function's query as a subquery.",
+        ));
+    }
+    Ok(())
 }
 
 /// The indexes that a read at `ts` leaves out. All of them have the read point.

@@ -1,6 +1,6 @@
 //! Whether a statement calls routines that need the session, and whether it does anything else.
 
-use crate::statement::compiled::Compiled;
+use crate::statement::compiled::{Compiled, CompiledSelect};
 use optimizer::optimize::{SelectExec, calls_routine};
 use plan::ScalarExpr;
 use planner::plans::Effect;
@@ -79,12 +79,24 @@ fn has_triggers(compiled: &Compiled, test: fn(&TableTriggers) -> bool) -> bool {
 fn calls_routines(compiled: &Compiled) -> bool {
     match compiled {
         Compiled::With(with) => with.parts().any(calls_routines),
-        Compiled::Select(select) if matches!(select.effects[..], [Effect::Call { .. }]) => true,
-        Compiled::Select(_) | Compiled::Dml(_) | Compiled::Plan(_) => {
+        Compiled::Select(select) => select_calls_routines(select),
+        Compiled::Dml(_) | Compiled::Plan(_) => {
             session_exprs(compiled).any(calls_routine)
                 || compiled.any_query(&mut |exec| exec.calls_routines())
         }
     }
+}
+
+pub fn select_calls_routines(select: &CompiledSelect) -> bool {
+    let has_call = |effect: &Effect| match effect {
+        Effect::Call { .. } => true,
+        Effect::Sequences(calls) => calls.exprs().any(calls_routine),
+        Effect::Steps(steps) => steps.exprs().any(calls_routine),
+        Effect::Sleep(_) | Effect::SetConfig { .. } | Effect::ExportSnapshot | Effect::Lock(_) => {
+            false
+        }
+    };
+    select.exec.calls_routines() || select.effects.iter().any(has_call)
 }
 
 fn session_exprs(compiled: &Compiled) -> impl Iterator<Item = &ScalarExpr> {
