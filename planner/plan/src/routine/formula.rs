@@ -4,10 +4,13 @@
 //! formula has them decoded, and its functions take their arguments from a stack. It covers the expressions in which
 //! every function evaluates all of its arguments.
 
+mod integer;
+
 use super::Value;
 use crate::ScalarExpr;
 use crate::scalar::EvalCtx;
 use crate::scalar::func::{Func, Kind, LazyKind};
+use integer::IntegerFormula;
 use repr::error::Result;
 use repr::{Datum, RowArena, SqlType};
 
@@ -15,6 +18,7 @@ const STACK_MAX: usize = 8;
 
 pub struct Formula {
     steps: Vec<Step>,
+    integer: Option<IntegerFormula>,
 }
 
 enum Step {
@@ -26,8 +30,12 @@ enum Step {
 
 impl Formula {
     pub fn of(expression: &ScalarExpr) -> Option<Formula> {
-        let mut formula = Formula { steps: vec![] };
+        let mut formula = Formula {
+            steps: vec![],
+            integer: None,
+        };
         formula.add(expression, 0)?;
+        formula.integer = IntegerFormula::of(&formula.steps);
         Some(formula)
     }
 
@@ -61,6 +69,18 @@ impl Formula {
     /// `variable` returns the value of the variable with a number.
     #[inline]
     pub(super) fn evaluate<'a>(
+        &'a self,
+        variable: impl Fn(usize) -> Datum<'a>,
+        ctx: &EvalCtx,
+    ) -> Result<Value> {
+        match self.integer.as_ref().and_then(|of| of.evaluate(&variable)) {
+            Some(datum) => Ok(Value::Plain(datum)),
+            None => self.evaluate_steps(variable, ctx),
+        }
+    }
+
+    #[inline(never)]
+    fn evaluate_steps<'a>(
         &'a self,
         variable: impl Fn(usize) -> Datum<'a>,
         ctx: &EvalCtx,
