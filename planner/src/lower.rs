@@ -51,6 +51,7 @@ mod nulls;
 mod recursive;
 mod scalar;
 mod sequence;
+mod uncorrelated;
 mod window;
 
 use crate::hir::{ColumnRef, Hir, HirScalar};
@@ -165,10 +166,8 @@ impl Lower {
 
     fn relation(&mut self, hir: Hir, outer: &Outer) -> Result<Lowered, SqlError> {
         plan::budget::checkpoint();
-        // A relation that needs neither the keys nor the guard is computed once.
-        if outer.guard.is_some() && !hir.is_correlated() && !guard::can_fail(&hir) {
-            let Lowered { mir, types } = self.relation(hir, &Outer::unit())?;
-            return Ok(for_each_key(outer, mir, types));
+        if let Some(once) = uncorrelated::once(&hir, outer) {
+            return self.uncorrelated(hir, outer, once);
         }
         let arity = outer.arity();
         match hir {

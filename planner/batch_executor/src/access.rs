@@ -22,6 +22,7 @@ use plan::mfp::{Mfp, MfpPlan, MfpScratch};
 use plan::mir::{Id, Mir};
 use plan::scalar::ScalarExpr;
 use repr::{ColumnType, Datum, GlobalId, Row, RowPacker, SqlError};
+use std::collections::BTreeMap;
 
 /// The cost of a row that is read where an index says: it is seldom in a cache.
 const JUMP_COST: u64 = 6;
@@ -33,6 +34,10 @@ const SEEK_COST: u64 = 6;
 const COUNTED_SPANS: usize = 4;
 /// After a path with so few rows, no further index is opened.
 const FEW_ROWS: u64 = 16;
+/// Lists on several parts of a key are first combined into at most so many spans.
+const FEW_COMBINATIONS: usize = 256;
+/// If these have more rows, all combinations are tried.
+const COARSE_ROWS_MAX: u64 = 256;
 /// An OR with more arms is not read as a union: each row is tested against all of them.
 pub(super) const UNION_ARMS_MAX: usize = 16;
 
@@ -66,6 +71,8 @@ pub(super) struct Access<'q> {
     pub path: Path<'q>,
     /// About how many rows it reads.
     pub rows: u64,
+    /// At most about so many of them satisfy the conditions. A scan knows this from the indexes that it has beaten.
+    pub matching: u64,
     pub cost: u64,
 }
 
@@ -83,7 +90,7 @@ pub(super) enum LocalPath<'q> {
         by: Box<dyn OpenIndex + 'q>,
         search: OwnedSearch,
     },
-    /// The arms of an OR, each with the path that finds its rows.
+    /// The arms of an OR, each with the path that finds its rows. Without arms, there are no rows.
     Union(Vec<(MfpPlan, LocalPath<'q>)>),
 }
 
@@ -133,7 +140,16 @@ impl OwnedSearch {
     }
 }
 
-impl Access<'_> {
+impl<'q> Access<'q> {
+    fn new(path: Path<'q>, rows: u64, cost: u64) -> Access<'q> {
+        Access {
+            path,
+            rows,
+            matching: rows,
+            cost,
+        }
+    }
+
     /// Reads only the columns that a block needs. The path must be for conditions of that block.
     pub fn select_columns(&mut self, block: &Mfp) {
         if let Path::Local(path) = &mut self.path {
@@ -269,6 +285,24 @@ pub(super) fn is_usable(index: &Index, conditions: &[ScalarExpr], types: &[Colum
         && filter.all(|wanted| implies(conditions, wanted, types))
 }
 
+/// Whether the conditions on some column leave it no value, as `state = $1 AND state = $2` may.
+fn contradict(conditions: &[ScalarExpr], types: &[ColumnType]) -> bool {
+    let mut counts = BTreeMap::<usize, usize>::new();
+    for column in conditions.iter().flat_map(ScalarExpr::support) {
+        *counts.entry(column).or_default() += 1;
+    }
+    let has_no_value = |(column, count)| {
+        let key = [ScalarExpr::Column(column)];
+        count > 1
+            && SpanFinder::new(&key, types)
+                .spans(conditions, OuterRow::NONE)
+                .spans
+                .is_empty()
+    };
+    let is_false = |e: &ScalarExpr| e.as_literal().is_some_and(|value| !value.is_true());
+    conditions.iter().any(is_false) || counts.into_iter().any(has_no_value)
+}
+
 impl<'q> Query<'q> {
     /// The rows of a stored relation after a block.
     pub fn read(&mut self, stored: Stored<'q>, block: Mfp) -> Result<Pipeline<'q>, SqlError> {
@@ -289,13 +323,13 @@ impl<'q> Query<'q> {
             let plan = block.into_mir(stored.get.clone());
             return self.fetch(stored.id, index, plan, None, access.rows);
         }
-        let rows = self.source(stored.id, access, &block);
+        let rows = self.source(stored, access, &block)?;
         let rows = self.measured(stored.get, |_| Ok(rows))?;
         Ok(self.then(rows, block))
     }
 
     /// The rows that a path on this node reads for a block.
-    pub fn source(&self, id: GlobalId, mut access: Access<'q>, block: &Mfp) -> Pipeline<'q> {
+    pub fn path_rows(&self, id: GlobalId, mut access: Access<'q>, block: &Mfp) -> Pipeline<'q> {
         access.select_columns(block);
         self.note_access(id, &access);
         Pipeline::new(match access.path {
@@ -324,14 +358,20 @@ impl<'q> AccessPlanner<'q> {
             }
         };
         let is_forced = self.env.paths == PathChoice::Indexes || relations.is_remote(stored.id);
-        match indexed {
-            Some(access) if is_forced || access.cost <= size => Ok(access),
-            Some(_) | None => Ok(Access {
-                path: self.whole(stored.id)?,
-                rows: size,
-                cost: size,
-            }),
+        let best = match indexed {
+            Some(access) if is_forced || access.cost <= size => access,
+            beaten => Access {
+                matching: beaten.map_or(size, |of| of.rows.min(size)),
+                ..Access::new(self.whole(stored.id)?, size, size)
+            },
+        };
+        if best.rows > FEW_ROWS
+            && self.env.paths != PathChoice::Scans
+            && contradict(conditions, stored.types)
+        {
+            return Ok(Access::new(Path::Local(LocalPath::Union(vec![])), 0, 0));
         }
+        Ok(best)
     }
 
     /// The path that reads all rows.
@@ -368,23 +408,39 @@ impl<'q> AccessPlanner<'q> {
                 continue;
             }
             let finder = SpanFinder::new(&index.key, stored.types);
-            let Spans { spans, narrows } = finder.spans(conditions, OuterRow::NONE);
-            if narrows || !index.filter.is_empty() {
+            let found =
+                (finder.with_combinations_max(FEW_COMBINATIONS)).spans(conditions, OuterRow::NONE);
+            if found.narrows || !index.filter.is_empty() {
                 // With the true size, guesses for a small relation would all be equal.
-                ordered.push((guess_rows(index, &spans, 1 << 30), at, spans));
+                ordered.push((guess_rows(index, &found.spans, 1 << 30), at, found));
             }
         }
         // The first count of an index in memory sorts its rows, so promising indexes come first.
         ordered.sort_by_key(|(guess, at, _)| (*guess, *at));
         let is_enough =
             |best: &Option<Access<'_>>| best.as_ref().is_some_and(|b| b.rows <= FEW_ROWS);
-        for (_, at, spans) in ordered {
-            if !is_enough(&best) {
-                best = cheaper(
-                    best,
-                    self.by_spans(stored.id, at, &indexes[at], spans, size)?,
+        for (
+            _,
+            at,
+            Spans {
+                spans, is_coarse, ..
+            },
+        ) in ordered
+        {
+            if is_enough(&best) {
+                break;
+            }
+            let index = &indexes[at];
+            let mut access = self.by_spans(stored.id, at, index, spans, size)?;
+            if is_coarse && access.as_ref().is_some_and(|of| of.rows > COARSE_ROWS_MAX) {
+                let all =
+                    SpanFinder::new(&index.key, stored.types).spans(conditions, OuterRow::NONE);
+                access = cheaper(
+                    access,
+                    self.by_spans(stored.id, at, index, all.spans, size)?,
                 );
             }
+            best = cheaper(best, access);
         }
         for at in 0..conditions.len() {
             if !is_enough(&best) {
@@ -422,7 +478,7 @@ impl<'q> AccessPlanner<'q> {
             true => 0,
             false => rows.saturating_mul(row_cost).saturating_add(seeks),
         };
-        Ok(Some(Access { path, rows, cost }))
+        Ok(Some(Access::new(path, rows, cost)))
     }
 
     /// The cost of a row that is read through the index.
@@ -452,7 +508,7 @@ impl<'q> AccessPlanner<'q> {
             };
             let (index, cost) = (at, rows.saturating_mul(self.row_cost(id, &*by)));
             let path = Path::Local(LocalPath::Search { index, by, search });
-            best = cheaper(best, Some(Access { path, rows, cost }));
+            best = cheaper(best, Some(Access::new(path, rows, cost)));
         }
         Ok(best)
     }
@@ -483,6 +539,7 @@ impl<'q> AccessPlanner<'q> {
                 path: Path::Local(path),
                 rows: own_rows,
                 cost: own_cost,
+                matching: _,
             }) = self.by_index(stored, &of_arm, size)?
             else {
                 return Ok(None);
@@ -496,7 +553,7 @@ impl<'q> AccessPlanner<'q> {
             paths.push((arm, path));
         }
         let path = Path::Local(LocalPath::Union(paths));
-        Ok(Some(Access { path, rows, cost }))
+        Ok(Some(Access::new(path, rows, cost)))
     }
 }
 

@@ -69,7 +69,7 @@ impl<'q> AccessPlanner<'q> {
         };
         let access = self.best_access(stored, &self.at_this_time(block), first.as_ref())?;
         let indexes = access.indexes();
-        let rows = access.rows.div_ceil(indexes.len() as u64);
+        let rows = access.rows.div_ceil(indexes.len().max(1) as u64);
         paths.extend(indexes.into_iter().map(|index| ((stored.id, index), rows)));
         Ok(())
     }

@@ -224,7 +224,7 @@ impl<'q> AccessPlanner<'q> {
         if is_small && !is_forced {
             return Ok(None);
         }
-        let ordered = self.ordered_access(stored, conditions, first, other.rows)?;
+        let ordered = self.ordered_access(stored, conditions, first, other.matching)?;
         Ok(ordered.filter(|of| is_forced || of.access.cost <= other.cost))
     }
 }

@@ -299,7 +299,7 @@ impl<'q> Query<'q> {
         };
         let (_, first, _) = next().expect("a join has inputs");
         let mut layout = Layout(first.columns.clone().collect());
-        let (rows, block) = self.rows_of(first.from, layout.0.len());
+        let (rows, block) = self.rows_of(first.from, layout.0.len())?;
         let block = plan.end_of(0, block, &mut layout);
         let mut joined = self.then_measured(rows, block, first.scan);
         while let Some((stage, input, way)) = next() {
@@ -421,7 +421,7 @@ impl<'q> Query<'q> {
                 Ok(joined)
             }
             (from, _) => {
-                let (rows, block) = self.rows_of(from, columns.len());
+                let (rows, block) = self.rows_of(from, columns.len())?;
                 let outputs = (columns.len()..columns.len() + key).chain(own);
                 let block = block.map(localized).project(outputs);
                 let rows = self.then_measured(rows, block, scan);

@@ -36,6 +36,7 @@ mod in_list;
 mod indexable;
 mod join;
 mod join_order;
+mod kept_rows;
 mod keyed;
 mod lookup;
 mod memory;
@@ -63,8 +64,8 @@ mod work;
 
 pub use answer::{Answer, OutputSpec, RowStream};
 pub use estimate::estimate;
+use kept_rows::KeptRows;
 use memory::QueryMemory;
-use paging::PageRows;
 use pipeline::RowBuffer;
 use plan::memory::Pool;
 use plan::mfp::Mfp;
@@ -174,7 +175,7 @@ fn collect(
     }
     plan::guarded(|| {
         let work = Work::new(env.limits.work_rows_max);
-        let mut query = Query::new(env, &work, demand.rows.is_some());
+        let mut query = Query::new(plan, env, &work, demand.rows.is_some());
         query.profile = profile;
         let pipeline = match demand.rows {
             None => query.build(plan, &Restriction::NONE)?,
@@ -198,6 +199,7 @@ struct AccessPlanner<'q> {
 
 /// A query that runs.
 struct Query<'q> {
+    plan: &'q Mir,
     env: &'q Env<'q>,
     planner: AccessPlanner<'q>,
     runner: Runner<'q>,
@@ -212,15 +214,18 @@ struct Query<'q> {
     /// The number of pages that are being computed, one within the other.
     page_nesting: usize,
     /// The rows of their drivers.
-    page_rows: Vec<PageRows>,
+    page_rows: Vec<KeptRows>,
+    /// The rows of filters that the plan repeats.
+    filtered_rows: Vec<KeptRows>,
     subqueries: Subqueries<'q>,
     /// Only for EXPLAIN ANALYZE.
     profile: Option<&'q Profile<'q>>,
 }
 
 impl<'q> Query<'q> {
-    fn new(env: &'q Env<'q>, work: &'q Work, in_order: bool) -> Query<'q> {
+    fn new(plan: &'q Mir, env: &'q Env<'q>, work: &'q Work, in_order: bool) -> Query<'q> {
         Query {
+            plan,
             env,
             planner: AccessPlanner { env },
             runner: Runner::new(env.ctx, env.limits.check, work),
@@ -230,6 +235,7 @@ impl<'q> Query<'q> {
             in_order,
             page_nesting: 0,
             page_rows: vec![],
+            filtered_rows: vec![],
             subqueries: Subqueries::default(),
             profile: None,
         }

@@ -25,6 +25,7 @@ mod drivers;
 use super::access::Stored;
 use super::expressions::{all_conditions, conditions, has_padding, over_input};
 use super::first::{FirstRows, Term};
+use super::kept_rows::KeptRows;
 use super::pipeline::Pipeline;
 use super::restriction::Restriction;
 use super::scope::Scope;
@@ -35,8 +36,7 @@ use super::{IndexKind, Next, PathChoice, Query};
 use plan::mfp::Mfp;
 use plan::mir::{ColumnOrder, Id, Mir};
 use plan::scalar::ScalarExpr;
-use repr::{GlobalId, Row, SqlError, SqlType};
-use std::cell::LazyCell;
+use repr::{Row, SqlError, SqlType};
 
 /// A page has at least so many times the rows of the one before.
 const GROWTH_MIN: u64 = 2;
@@ -48,6 +48,8 @@ const WORK_PER_ROW_MAX: u64 = 32;
 const SPARSE_FACTOR: u64 = 8;
 /// A page has at most the driver's rows divided by this. Beyond that the whole plan is as cheap.
 const DRIVER_PART_MAX: u64 = 8;
+/// The same for a plan that computes subqueries or outer joins for each row.
+const COSTLY_DRIVER_PART_MAX: u64 = 4;
 /// The most terms of the order that a bound has.
 const TERMS_MAX: usize = 4;
 /// Each page computes the inner plans again, so the time is exponential in the nesting of pages.
@@ -60,13 +62,6 @@ struct Driver<'q> {
     block: Mfp,
     /// Whether an index has the order. Otherwise each bound takes a scan.
     is_indexed: bool,
-}
-
-/// At least the rows of a stored relation that satisfy some conditions.
-pub(super) struct PageRows {
-    relation: GlobalId,
-    conditions: Vec<ScalarExpr>,
-    rows: Materialized,
 }
 
 /// Whether the plan has subqueries or outer joins, which are computed for all rows before the first
@@ -140,16 +135,16 @@ impl<'q> Query<'q> {
         let terms = &terms[..driver.block.output_arity()];
         let base_types = base.types();
         let types: Vec<SqlType> = terms.iter().map(|of| of.expr.typ(&base_types).ty).collect();
+        let (part, at_least) = match is_costly_by_row(base, &self.scope) {
+            true => (COSTLY_DRIVER_PART_MAX, wanted),
+            false => (DRIVER_PART_MAX, 0),
+        };
         let rows_max = match Stored::of(driver.base) {
             _ if self.env.paths == PathChoice::Indexes => u64::MAX - 1,
             Some(stored) if driver.is_indexed => {
-                self.env.relations.size(stored.id)? / DRIVER_PART_MAX
+                at_least.max(self.env.relations.size(stored.id)? / part)
             }
-            Some(_) | None => 0,
-        };
-        let rows_max = match is_costly_by_row(base, &self.scope) {
-            true => rows_max.max(wanted),
-            false => rows_max,
+            Some(_) | None => at_least,
         };
         // Without an index for the order, even the first bound reads all of the driver's rows.
         let mut work = match Stored::of(driver.base) {
@@ -271,12 +266,7 @@ impl<'q> Query<'q> {
         if let Some(conditions) = all_conditions(&up_to.filter(driver.block.clone())) {
             let columns = Mfp::identity(arity).project(terms.len()..arity);
             let rows = self.gather(&self.then(Pipeline::of_shared(rows), columns))?;
-            let relation = stored.id;
-            (self.page_rows).push(PageRows {
-                relation,
-                conditions,
-                rows,
-            });
+            (self.page_rows).push(KeptRows::new(stored.id, conditions, rows));
         }
         Ok(last)
     }
@@ -297,14 +287,6 @@ impl<'q> Query<'q> {
             Ok(Next::Enough)
         })?;
         Ok(found)
-    }
-
-    /// The rows of a stored relation after a block, if a page has kept all that the block can keep.
-    pub fn kept_rows(&self, stored: Stored<'q>, block: &Mfp) -> Option<Pipeline<'q>> {
-        let mut pages = self.page_rows.iter().filter(|of| of.relation == stored.id);
-        let own = LazyCell::new(|| conditions(block));
-        let page = pages.rfind(|page| page.conditions.iter().all(|e| own.contains(e)))?;
-        Some(self.then(Pipeline::of_shared(page.rows.clone()), block.clone()))
     }
 
     /// For a consumer that stops after so many rows, whichever they are. The rows come in the same

@@ -223,7 +223,7 @@ impl<'q> Query<'q> {
     pub fn note_access(&self, id: GlobalId, access: &Access<'_>) {
         if self.profile.is_some() {
             let indexes = access.indexes();
-            let rows = access.rows.div_ceil(indexes.len() as u64);
+            let rows = access.rows.div_ceil(indexes.len().max(1) as u64);
             (indexes.into_iter()).for_each(|index| self.note_estimate(id, index, rows));
         }
     }

@@ -164,6 +164,7 @@ impl<'q> Query<'q> {
         let kept = plan.kept.iter();
         let scope = kept.fold(scope.clone(), |scope, (id, of)| scope.with_value(*id, of));
         let query = Query {
+            plan: self.plan,
             env: self.env,
             planner: self.planner,
             runner: self.runner,
@@ -173,6 +174,7 @@ impl<'q> Query<'q> {
             in_order: self.in_order,
             page_nesting: self.page_nesting,
             page_rows: vec![],
+            filtered_rows: vec![],
             subqueries: Default::default(),
             // The steps count as the recursion itself.
             profile: None,

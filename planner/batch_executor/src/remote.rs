@@ -103,7 +103,9 @@ impl<'q> Query<'q> {
     ) -> Result<Pipeline<'q>, SqlError> {
         let access = self.planner.access(stored, &conditions(&block))?;
         let Path::Remote(index) = access.path else {
-            return self.read_by(stored, access, block);
+            let rows = self.path_rows(stored.id, access, &block);
+            let rows = self.measured(stored.get, |_| Ok(rows))?;
+            return Ok(self.then(rows, block));
         };
         let plan = block.into_mir(stored.get.clone());
         self.fetch(stored.id, index, plan, Some(rows), access.rows.min(rows))

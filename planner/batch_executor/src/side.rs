@@ -181,15 +181,19 @@ impl<'q> Query<'q> {
     }
 
     /// The rows of an input, and what is still to be done with them: they have so many columns then.
-    pub fn rows_of(&self, from: From<'q>, arity: usize) -> (Pipeline<'q>, Mfp) {
-        match from {
+    pub fn rows_of(
+        &mut self,
+        from: From<'q>,
+        arity: usize,
+    ) -> Result<(Pipeline<'q>, Mfp), SqlError> {
+        Ok(match from {
             From::Relation {
                 stored,
                 block,
                 access,
-            } => (self.source(stored.id, access, &block), block),
+            } => (self.source(stored, access, &block)?, block),
             From::Rows(rows) => (Pipeline::of_shared(rows), Mfp::identity(arity)),
-        }
+        })
     }
 
     /// The rows of an input, if they are in memory and a pipeline may depend on their values.

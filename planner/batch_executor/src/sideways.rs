@@ -21,7 +21,7 @@ use super::pipeline::{Pipeline, RowBuffer};
 use super::restriction::{KeyOrigin, Restriction};
 use super::side::{From, Input};
 use super::subquery_values::has_bounded_rows;
-use super::work::unless_failed;
+use super::work::optional_result;
 use super::{AccessPlanner, PathChoice, Query};
 use plan::KnownFunc;
 use plan::mfp::Mfp;
@@ -133,7 +133,7 @@ impl<'q> Query<'q> {
                     let input = |query: &mut Self| query.input(&plans[at], at, &only[at], classes);
                     // With keys, the input may not meet the same error.
                     let rows = self.within_work(source.access.rows / RIVAL_PART, input);
-                    read[at] = unless_failed(rows)?.flatten();
+                    read[at] = optional_result(rows)?.flatten();
                     continue;
                 }
                 let rows = self.read_by(source.stored, source.access, source.block)?;

@@ -152,6 +152,7 @@ type Region<'a> = Vec<Option<ValueSet<'a>>>;
 /// Derives spans from conditions, for the key of one index.
 pub(super) struct SpanFinder<'k> {
     parts: Vec<KeyPart<'k>>,
+    combinations_max: usize,
 }
 
 /// The spans that contain the rows which satisfy some conditions.
@@ -161,6 +162,8 @@ pub(super) struct Spans {
     /// False if the conditions exclude only single values, as `a <> 1` and `a IS NOT NULL` do. To
     /// count such spans is not worth opening an index.
     pub narrows: bool,
+    /// Whether a list was left out because it would have given too many spans.
+    pub is_coarse: bool,
 }
 
 impl<'k> SpanFinder<'k> {
@@ -169,6 +172,15 @@ impl<'k> SpanFinder<'k> {
         let parts = key.iter().map(|part| KeyPart::new(peeled(part), types));
         SpanFinder {
             parts: parts.collect(),
+            combinations_max: COMBINATIONS_MAX,
+        }
+    }
+
+    /// Leaves out the lists of later parts that would give more spans.
+    pub fn with_combinations_max(self, combinations_max: usize) -> SpanFinder<'k> {
+        SpanFinder {
+            combinations_max,
+            ..self
         }
     }
 
@@ -178,12 +190,13 @@ impl<'k> SpanFinder<'k> {
             return Spans {
                 spans: vec![Span::all()],
                 narrows: false,
+                is_coarse: false,
             };
         };
         let narrows = |region: &Region<'_>| region[0].as_ref().is_some_and(ValueSet::narrows);
-        let mut spans = vec![];
+        let (mut spans, mut is_coarse) = (vec![], false);
         for region in &regions {
-            push_spans(region, COMBINATIONS_MAX / regions.len(), &mut spans);
+            is_coarse |= push_spans(region, self.combinations_max / regions.len(), &mut spans);
         }
         if regions.len() > 1 && Bug::RowComparisonLosesNulls.is_active() {
             spans.retain(|span| !span.start.prefix.iter().any(|value| value.is_null()));
@@ -201,6 +214,7 @@ impl<'k> SpanFinder<'k> {
         Spans {
             spans,
             narrows: regions.iter().all(narrows),
+            is_coarse,
         }
     }
 
@@ -307,27 +321,31 @@ fn intersect<'a>(left: &Region<'a>, right: &Region<'a>) -> Option<Region<'a>> {
     left.iter().zip(right).map(part).collect()
 }
 
-/// Appends the spans of a region, in ascending order.
-fn push_spans(region: &Region<'_>, combinations_max: usize, spans: &mut Vec<Span>) {
+/// Appends the spans of a region, in ascending order. Returns whether a list was left out.
+fn push_spans(region: &Region<'_>, combinations_max: usize, spans: &mut Vec<Span>) -> bool {
+    let mut is_coarse = false;
     let mut prefixes: Vec<Vec<Datum<'_>>> = vec![vec![]];
     for values in region.iter().map_while(Option::as_ref) {
         let intervals = values.intervals();
         if prefixes.len() > 1 && intervals.len() > 1.max(combinations_max / prefixes.len()) {
+            is_coarse = true;
             break;
         }
         let pairs = prefixes.iter();
         let pairs = pairs.flat_map(|prefix| intervals.iter().map(move |of| (prefix, of)));
         if !intervals.iter().all(|of| of.as_point().is_some()) {
-            return spans.extend(pairs.map(|(prefix, of)| Span {
+            spans.extend(pairs.map(|(prefix, of)| Span {
                 start: edge(prefix, of.start),
                 end: edge(prefix, of.end),
             }));
+            return false;
         }
         let longer = pairs.map(|(prefix, of)| prefix.iter().copied().chain(of.as_point()));
         prefixes = longer.map(Vec::from_iter).collect();
     }
     let keys = prefixes.iter().map(|prefix| Row::pack_slice(prefix));
     spans.extend(keys.map(Span::equal));
+    is_coarse
 }
 
 fn edge(prefix: &[Datum<'_>], (value, is_after): Cut<'_>) -> Edge {

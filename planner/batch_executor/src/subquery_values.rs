@@ -18,7 +18,7 @@ use super::pipeline::Pipeline;
 use super::restriction::Restriction;
 use super::scope::Scope;
 use super::spill::spool::Materialized;
-use super::work::unless_failed;
+use super::work::optional_result;
 use plan::mfp::Mfp;
 use plan::mir::{Id, Mir};
 use plan::scalar::ScalarExpr;
@@ -151,7 +151,7 @@ impl<'q> Query<'q> {
         if self.subqueries.find(plan).is_none() {
             let rows = self.build(plan, &Restriction::NONE);
             let rows = rows.and_then(|rows| self.gathered(self.ensure_consolidated(rows)?));
-            let rows = unless_failed(rows)?;
+            let rows = optional_result(rows)?;
             self.subqueries.0.extend(rows.map(|rows| (plan, rows)));
         }
         let Some(Materialized::Memory(rows)) = self.subqueries.find(plan) else {

@@ -23,8 +23,9 @@ pub fn is_out_of_work(error: &SqlError) -> bool {
     error.cause == Some(Cause::OutOfWork)
 }
 
-/// The result of work that the query can do without. A fault of the disk still ends the query.
-pub(super) fn unless_failed<T>(result: Result<T, SqlError>) -> Result<Option<T>, SqlError> {
+/// The result of work that the query can do without; `None` after an error. A cancel or the end of an attempt shows
+/// again at the next check. A fault of the disk still ends the query.
+pub(super) fn optional_result<T>(result: Result<T, SqlError>) -> Result<Option<T>, SqlError> {
     const FAULTS: [SqlState; 3] = [
         SqlState::DISK_FULL,
         SqlState::IO_ERROR,

@@ -12,6 +12,7 @@ pub mod explain;
 mod inputs;
 pub mod known_plan_bugs;
 mod row_limit;
+mod run_history;
 pub mod select;
 pub mod shared_indexes;
 
@@ -28,6 +29,7 @@ pub use dataflow::{DataflowExec, ExportSpec, optimize_dataflow};
 pub use explain::{Notes, explain_annotated, explain_optimized, explain_physical};
 pub use inputs::{IndexLookup, QueryInput, QueryInputs};
 pub use known_plan_bugs::mistake_of;
+pub use run_history::RunHistory;
 pub use select::{
     Execution, SelectExec, SelectOptions, SelectPath, calls_routine, looks_into_catalog,
     optimize_interpreted, optimize_select, row_by_row, select_size,

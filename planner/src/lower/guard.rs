@@ -128,7 +128,19 @@ pub(super) fn can_fail(relation: &Hir) -> bool {
 }
 
 pub(super) fn scalar_can_fail(scalar: &HirScalar) -> bool {
+    scalar.any(&mut part_can_fail)
+}
+
+/// As [`scalar_can_fail`], but a subquery that reads no row counts only as its value: it fails for all rows or none.
+pub(super) fn can_fail_for_some_rows(scalar: &HirScalar) -> bool {
     scalar.any(&mut |part| match part {
+        HirScalar::Exists(of) | HirScalar::Subquery(of, _) if !of.is_correlated() => false,
+        _ => part_can_fail(part),
+    })
+}
+
+fn part_can_fail(part: &HirScalar) -> bool {
+    match part {
         HirScalar::Literal(value, _) => value.is_err(),
         HirScalar::Call { func, .. } => func.def().can_error,
         HirScalar::Exists(relation) => can_fail(relation),
@@ -141,7 +153,7 @@ pub(super) fn scalar_can_fail(scalar: &HirScalar) -> bool {
         | HirScalar::TableFunc { .. }
         | HirScalar::Grouping(_)
         | HirScalar::Window(_) => false,
-    })
+    }
 }
 
 /// A predicate of a guarded subquery, which reads the guard's column if it can fail. Otherwise the

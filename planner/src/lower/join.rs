@@ -78,12 +78,16 @@ impl Lower {
                 let left_own = left.types.len() - outer.arity();
                 let (own, on) = split_one_sided(on, left_own, false);
                 let right = filter_side(right, own, shared);
+                let (own, on) = split_subqueries(on, left_own, false, outer);
+                let right = self.filter(right, own, if shared > 0 { outer } else { &unit })?;
                 self.outer_join(left, right, on, kind, shared, outer)
             }
             JoinKind::Right => {
                 let left_own = left.types.len() - outer.arity();
                 let (own, on) = split_one_sided(on, left_own, true);
                 let left = filter_side(left, own, outer.arity());
+                let (own, on) = split_subqueries(on, left_own, true, outer);
+                let left = self.filter(left, own, outer)?;
                 self.outer_join(left, right, on, kind, shared, outer)
             }
             JoinKind::Full => self.outer_join(left, right, on, kind, shared, outer),
@@ -446,6 +450,40 @@ fn split_one_sided(
             Some((is_left, expr)) if is_left == take_left => own.push(expr),
             Some(_) | None => rest.push(predicate),
         }
+    }
+    (own, rest)
+}
+
+/// As [`split_one_sided`], for predicates with subqueries. These then also see the rows without a partner, so they
+/// must not fail for single rows. The side may be lowered without the outer keys, and so without their guard.
+fn split_subqueries(
+    on: Vec<HirScalar>,
+    left_own: usize,
+    take_left: bool,
+    outer: &Outer,
+) -> (Vec<HirScalar>, Vec<HirScalar>) {
+    let is_own = |predicate: &HirScalar| {
+        let (mut reads_side, mut reads_other) = (false, false);
+        predicate.visit_columns(
+            &mut |c| match c.level == 0 && (c.index < left_own) == take_left {
+                true => reads_side = true,
+                false => reads_other = true,
+            },
+        );
+        reads_side
+            && !reads_other
+            && outer.guard.is_none()
+            && predicate.has_subquery()
+            && !predicate.is_drawn()
+            && !super::guard::can_fail_for_some_rows(predicate)
+    };
+    let (mut own, rest): (Vec<_>, Vec<_>) = on.into_iter().partition(is_own);
+    let first = if take_left { 0 } else { left_own };
+    for predicate in &mut own {
+        predicate.map_columns(&mut |c| ColumnRef {
+            index: c.index - first,
+            ..c
+        });
     }
     (own, rest)
 }

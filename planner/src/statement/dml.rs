@@ -1,5 +1,6 @@
 //! INSERT, UPDATE, DELETE.
 
+mod batches;
 mod conflict;
 pub(crate) mod locked;
 pub(super) mod merge;
@@ -40,6 +41,7 @@ use crate::statement::ddl::sequence::column::{check_updatable, ignores_value};
 use crate::statement::rights::Columns;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
+use batches::order_batches_by_key;
 use catalog::grants::Privileges;
 use catalog::rules::Rule;
 use catalog::security::PolicyCommand;
@@ -656,6 +658,7 @@ pub(crate) fn update(
         let (rows, calls) = take_calls(hir.map(new).project(outputs), sequence_use)?;
         let policies = TargetPolicies::new(planner, &target)?;
         let rows = lower_with_ctes(planner, policies.search(rows, Some(PolicyCommand::Update))?)?;
+        let rows = order_batches_by_key(rows);
         let sequences = calls.map(|calls| calls.lower(&rows.types())).transpose()?;
         let (item, table) = (target.item, &*target.table);
         let write = WritePlan::Update(UpdatePlan {
@@ -879,7 +882,7 @@ pub(super) fn delete(
         let (returning, query) = returning(planner, &target, &all, Written::Deleted, items)?;
         let hir =
             TargetPolicies::new(planner, &target)?.search(hir, Some(PolicyCommand::Delete))?;
-        let rows = lower_with_ctes(planner, hir)?;
+        let rows = order_batches_by_key(lower_with_ctes(planner, hir)?);
         let (item, table) = (target.item, &*target.table);
         let write = WritePlan::Delete(DeletePlan {
             table: target.item.id,

@@ -95,6 +95,8 @@ const SELECTIVE: &[&str] = &[
     "select o.id from customers c join orders o on o.id between c.id and c.id + 3 where c.id < 4 order by 1",
     "select o.id from customers c join orders o on o.id = any (c.tags) where c.id < 4 order by 1",
     "select b.id from customers a join customers b on b.tags && a.tags where a.id = 7 order by 1",
+    "select o.id from customers c left join orders o on o.customer = c.id and o.at < (select max(at) from orders)
+     where c.id < 4 order by 1",
     // LIMIT stops the operators below it.
     "select id, row_number() over (order by id) from orders order by id limit 5",
     "select id from orders order by at fetch first 5 rows with ties",
@@ -201,6 +203,79 @@ fn a_misleading_estimate_costs_at_most_a_second_scan() {
         assert_eq!(column(&sql, query).await, "19991 19992");
         let (rows, plan) = rows_read(&sql, query).await;
         assert!(rows <= 40_000, "{plan}");
+    });
+}
+
+#[test]
+fn outer_joins_scan_a_filtered_table_once() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql().await;
+        all(&sql, &SETUP[..4]).await;
+        let query =
+            "select o.id, c.tags, d.tags from orders o left join customers c on c.id = o.customer
+            left join customers d on d.id = o.id where o.id::text like '%777' order by 1";
+        let expected =
+            "777|{64,65}|{777,778} 1777|{64,65}|NULL 2777|{64,65}|NULL 3777|{64,65}|NULL";
+        assert_eq!(column(&sql, query).await, expected);
+        let (rows, plan) = rows_read(&sql, query).await;
+        assert!(rows < 4000 + 1200 + 500, "{plan}");
+    });
+}
+
+#[test]
+fn a_write_takes_a_batch_in_the_order_of_a_key() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql().await;
+        all(&sql, &SETUP[..4]).await;
+        // A scan would reach the row whose divisor is zero.
+        let batch = "select id from orders where id > 254 and 1 / (id - 3000) = 0 limit 3";
+        let delete = format!(
+            "with gone as (delete from orders where id in ({batch}) returning id) select * from gone order by 1"
+        );
+        assert_eq!(column(&sql, &delete).await, "255 256 257");
+    });
+}
+
+#[test]
+fn conditions_that_contradict_each_other_read_nothing() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql().await;
+        all(&sql, &SETUP[..4]).await;
+        let query = "select count(*) from orders where status = 'done' and status = 'open'";
+        assert_eq!(column(&sql, query).await, "0");
+        let plan = column(&sql, &format!("explain analyze {query}")).await;
+        assert!(!plan.contains("read="), "{plan}");
+    });
+}
+
+#[test]
+fn a_subquery_that_reads_no_outer_row_is_not_computed_for_each() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql().await;
+        all(&sql, &SETUP[..4]).await;
+        for (subquery, count) in [
+            ("select id from customers order by id limit 3", "3"),
+            ("select count(*) from customers group by id % 2", "1"),
+        ] {
+            let query =
+                format!("select count(*) from orders where status is null or id in ({subquery})");
+            assert_eq!(column(&sql, &query).await, count);
+            let (_, plan) = rows_read(&sql, &query).await;
+            let rows = plan.split("rows=").skip(1).map(|text| {
+                let digits = text.split(|c: char| !c.is_ascii_digit()).next();
+                digits
+                    .and_then(|of| of.parse::<u64>().ok())
+                    .expect("a number")
+            });
+            assert!(rows.max() < Some(20_000), "{plan}");
+        }
+        let unneeded = "select count(*) from orders where status is not null
+            or id in (select count(*) from customers group by 1 / (id - 7))";
+        assert_eq!(column(&sql, unneeded).await, "4000");
     });
 }
 

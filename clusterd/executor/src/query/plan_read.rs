@@ -165,6 +165,7 @@ impl PlanRead<'_> {
         let skips = (finishing.offset > 0).then_some(u64::MAX);
         let wanted = finishing.wanted().or(skips).filter(|_| unordered);
         let mut run = QueryRun {
+            exec,
             mir,
             inputs,
             view,

@@ -2,7 +2,7 @@
 //!
 //! To hand the thread's other tasks over takes longer than to read a hundred rows, and whether indexes
 //! make a query short shows only when it runs. So a query is first tried with little work, and starts
-//! again in `block_in_place` if that is not enough.
+//! again in `block_in_place` if that is not enough. A plan whose last executions have all needed that skips the try.
 
 use super::arranged::PeekContext;
 use super::arranged::{ArrangedInputs, ArrangementError};
@@ -13,10 +13,9 @@ use super::{Budget, cursor};
 use batch_executor::{Answer, OutputSpec};
 use fault_injection::Bug;
 use host::Instant;
-use optimizer::optimize::{Execution, QueryInputs};
+use optimizer::optimize::{Execution, QueryInputs, RunHistory, SelectExec};
 use plan::mir::Id;
 use plan::routine::answers::CallResults;
-use plan::scalar::EvalCtx;
 use plan::{Mir, eval};
 use repr::error::{ErrorKind, Result};
 use repr::{SqlError, SqlState, Timestamp};
@@ -35,6 +34,8 @@ pub(super) const FETCHES_MAX: usize = 64;
 /// A plan with all that it is run with.
 #[derive(Clone, Copy)]
 pub(super) struct QueryRun<'a> {
+    pub exec: &'a SelectExec,
+    /// The path of `exec`, with the values of its parameters.
     pub mir: &'a Mir,
     pub inputs: &'a QueryInputs,
     pub view: &'a TableView,
@@ -142,16 +143,19 @@ impl QueryRun<'_> {
         if is_small(self.mir) {
             return self.evaluate(attempt, arranged, false);
         }
+        let history = (self.work_rows_max > INLINE_ROWS).then_some(&self.exec.history);
+        *is_inline = *is_inline && !history.is_some_and(RunHistory::expects_long_run);
         if *is_inline && attempt.context.execution() != Execution::Interpreter {
             // An inline attempt also gives up if a table would have to be read from disk.
-            let may_get_further = self.work_rows_max > INLINE_ROWS
-                || self.inputs.values().any(|input| input.stored.is_some());
-            match self.evaluate(attempt, arranged, true) {
-                Err(error) if batch_executor::is_out_of_work(&error) && may_get_further => {
-                    *is_inline = false
-                }
-                rows => return rows,
+            let may_get_further =
+                history.is_some() || self.inputs.values().any(|input| input.stored.is_some());
+            let rows = self.evaluate(attempt, arranged, true);
+            let is_long = rows.as_ref().is_err_and(batch_executor::is_out_of_work);
+            history.inspect(|history| history.note_run(is_long));
+            if !(is_long && may_get_further) {
+                return rows;
             }
+            *is_inline = false;
         }
         host::block_in_place(|| self.evaluate(attempt, arranged, false))
     }
@@ -163,10 +167,12 @@ impl QueryRun<'_> {
         is_inline: bool,
     ) -> Result<Answer> {
         let QueryRun { mir, budget, .. } = *self;
-        let ctx = EvalCtx {
-            call_results: self.results.cloned(),
-            ..attempt.context.eval_context(self.view.state.catalog())
+        // The functions of the catalog are costly to set up.
+        let mut ctx = match self.exec.looks_into_catalog() {
+            true => attempt.context.eval_context(self.view.state.catalog()),
+            false => attempt.context.eval.clone(),
         };
+        ctx.call_results = self.results.cloned();
         let check = || {
             if self.has_to_stop(attempt) {
                 return Err(SqlError::conflict());

@@ -82,6 +82,7 @@ mod tests {
         ValuesRow::of(&SelectExec {
             stages: vec![],
             reads_routines: false,
+            history: Default::default(),
             footprint: Default::default(),
             path: SelectPath::Batch {
                 mir,

@@ -24,8 +24,7 @@ pub(super) type Candidate<'q> = (&'q Mir, Mfp);
 
 struct DriverSearch<'s, 'q> {
     query: &'s mut Query<'q>,
-    /// The search ends with the first fault.
-    found: Result<Vec<Candidate<'q>>, SqlError>,
+    found: Vec<Candidate<'q>>,
     visits: usize,
 }
 
@@ -40,13 +39,13 @@ impl<'q> Query<'q> {
     ) -> Result<Vec<Candidate<'q>>, SqlError> {
         let mut search = DriverSearch {
             query: self,
-            found: Ok(vec![]),
+            found: vec![],
             visits: 0,
         };
         let mut filter = block.clone();
         filter.projection = (0..block.input_arity).collect();
-        search.visit_block(base, filter, terms, only);
-        search.found
+        search.visit_block(base, filter, terms, only)?;
+        Ok(search.found)
     }
 }
 
@@ -57,16 +56,27 @@ fn mapped(terms: &[Term], map: impl Fn(&ScalarExpr) -> Option<ScalarExpr>) -> Ve
 }
 
 impl<'q> DriverSearch<'_, 'q> {
-    fn visit(&mut self, plan: &'q Mir, terms: Vec<Term>, only: &Restriction) {
+    fn visit(
+        &mut self,
+        plan: &'q Mir,
+        terms: Vec<Term>,
+        only: &Restriction,
+    ) -> Result<(), SqlError> {
         let (block, base) = Mfp::extract_from(plan);
-        self.visit_block(base, block, terms, only);
+        self.visit_block(base, block, terms, only)
     }
 
     /// `terms` and `only` are over the output of the block.
-    fn visit_block(&mut self, base: &'q Mir, block: Mfp, terms: Vec<Term>, only: &Restriction) {
+    fn visit_block(
+        &mut self,
+        base: &'q Mir,
+        block: Mfp,
+        terms: Vec<Term>,
+        only: &Restriction,
+    ) -> Result<(), SqlError> {
         self.visits += 1;
         if terms.first().is_none_or(|of| is_constant(&of.expr)) || self.visits > VISITS_MAX {
-            return;
+            return Ok(());
         }
         // The operators above may drop the rows for which a term fails.
         let is_safe = |term: &ScalarExpr| !can_fail(term) || Bug::PageOrdersDroppedRows.is_active();
@@ -80,9 +90,8 @@ impl<'q> DriverSearch<'_, 'q> {
                 let arity = block.output_arity();
                 let terms = terms.into_iter().take(below.len()).map(|term| term.expr);
                 let block = only.filter(block).map(terms);
-                if let Ok(found) = &mut self.found {
-                    found.push((base, block.project(arity..arity + below.len())));
-                }
+                self.found
+                    .push((base, block.project(arity..arity + below.len())));
             }
             Mir::Get {
                 id: Id::Local(id), ..
@@ -90,15 +99,17 @@ impl<'q> DriverSearch<'_, 'q> {
                 let inner = self.query.scope.clone();
                 if let Some((value, outer)) = inner.pending(*id) {
                     self.query.scope = outer.clone();
-                    self.visit(value, below, &moved);
+                    let visited = self.visit(value, below, &moved);
                     self.query.scope = inner;
+                    visited?;
                 }
             }
             Mir::Let { id, value, body } => {
                 let inner = self.query.scope.with_value(*id, value);
                 let outer = std::mem::replace(&mut self.query.scope, inner);
-                self.visit(body, below, &moved);
+                let visited = self.visit(body, below, &moved);
                 self.query.scope = outer;
+                visited?;
             }
             Mir::Join {
                 inputs,
@@ -107,18 +118,11 @@ impl<'q> DriverSearch<'_, 'q> {
             } => {
                 let classes = Classes::new(inputs, equivalences);
                 let block = self.query.planner.at_this_time(block);
-                let mut only =
-                    match (self.query).restriction_by_subqueries(inputs, &classes, &block) {
-                        Ok(only) => only,
-                        Err(fault) => {
-                            self.found = Err(fault);
-                            return;
-                        }
-                    };
+                let mut only = (self.query).restriction_by_subqueries(inputs, &classes, &block)?;
                 only.extend(moved);
                 for (at, input) in inputs.iter().enumerate() {
                     let own = |e: &ScalarExpr| classes.over_input(e, at);
-                    self.visit(input, mapped(&below, own), &only.split(&own).0);
+                    self.visit(input, mapped(&below, own), &only.split(&own).0)?;
                 }
             }
             Mir::Reduce {
@@ -127,7 +131,7 @@ impl<'q> DriverSearch<'_, 'q> {
                 let own = |e: &ScalarExpr| {
                     reads_only(e, &|c| c < group_key.len()).then(|| substituted(e, group_key))
                 };
-                self.visit(input, mapped(&below, own), &moved.split(&own).0);
+                self.visit(input, mapped(&below, own), &moved.split(&own).0)?;
             }
             // A page of a protected relation has mostly the rows of other users.
             Mir::Barrier { .. } => {}
@@ -147,9 +151,10 @@ impl<'q> DriverSearch<'_, 'q> {
                 below.truncate(passing.count().max(paged_terms(base, &below)));
                 let only = moved.split_by(&passes).0;
                 for input in base.children() {
-                    self.visit(input, below.clone(), &only);
+                    self.visit(input, below.clone(), &only)?;
                 }
             }
         }
+        Ok(())
     }
 }

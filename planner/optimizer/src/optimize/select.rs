@@ -22,6 +22,7 @@
 //! the indexes of [`QueryInputs`] each time. Arrangements lack a transaction's uncommitted writes, so
 //! a query that must see them sets [`SelectOptions::inline_materialized`].
 
+use super::RunHistory;
 use crate::access::catalog::{Arrangement, OptimizerCatalog, StoredRelation};
 use crate::access::extract::{KeyForm, lookup_keys};
 use crate::access::footprint::Footprint;
@@ -111,6 +112,7 @@ pub struct SelectExec {
     pub stages: Vec<Stage<SelectExec>>,
     /// Whether `path` needs the results of routines that only read.
     pub reads_routines: bool,
+    pub history: RunHistory,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -432,6 +434,7 @@ impl<'a> Chooser<'a> {
         let mut depends_on = reads;
         depends_on.extend(&self.made_from);
         let mut exec = SelectExec {
+            history: RunHistory::default(),
             stages: vec![],
             reads_routines: matches!(&path, SelectPath::Batch { mir, .. } if reads_routines(mir)),
             path,
