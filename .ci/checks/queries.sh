@@ -17,6 +17,10 @@ check_matching() {
     random_matching "$target/debug" --queries 20000 --planted "$bug" | cut -c 1-100 | tail -n 1
     [ "${PIPESTATUS[0]}" = 0 ] || return 1
   done
+  for bug in h193 h193n; do
+    interleave "$target/debug" --seed 1 --theme reports --drawn-only --interleavings 4000 --planted "$bug" | tail -n 1
+    [ "${PIPESTATUS[0]}" = 0 ] || return 1
+  done
 }
 
 random_matching() { # folder-of-the-programs argument...

@@ -68,6 +68,10 @@ fn planted_bugs_are_caught() {
             "maintenance::matching::a_block_conflicts_only_if_the_answer_of_a_view_has_changed",
         ),
         (
+            "h193n",
+            "maintenance::matching::a_view_adds_no_conflict_after_own_writes",
+        ),
+        (
             "h178",
             "ingestion::small_loads::a_small_load_keeps_the_parents_of_its_rows",
         ),

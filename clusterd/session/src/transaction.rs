@@ -38,7 +38,7 @@ use state::command::Check;
 
 pub use catalog_changes::CatalogChanges;
 pub use current::{CurrentStatement, Queued};
-pub use snapshot::Snapshot;
+pub use snapshot::{PastSnapshot, Snapshot};
 pub use status::{
     BlockStatus, TransactionBlock, controls_transaction, failed_transaction, is_end_of_transaction,
 };

@@ -8,6 +8,7 @@ mod families;
 mod jobs;
 mod migrations;
 mod posts;
+mod reports;
 mod seats;
 mod shifts;
 mod swaps;
@@ -25,13 +26,14 @@ pub use families::{FAMILIES, TREES};
 pub use jobs::JOBS;
 pub use migrations::{MIGRATIONS, add_check, alter_type, create_unique_index};
 pub use posts::POSTS;
+pub use reports::REPORTS;
 pub use seats::SEATS;
 pub use shifts::SHIFTS;
 pub use swaps::SWAPS;
 pub use tickets::TICKETS;
 pub use wallets::WALLETS;
 
-pub const THEMES: [&Theme; 12] = [
+pub const THEMES: [&Theme; 13] = [
     &SEATS,
     &ACCOUNTS,
     &FAMILIES,
@@ -44,6 +46,7 @@ pub const THEMES: [&Theme; 12] = [
     &POSTS,
     &SHIFTS,
     &WALLETS,
+    &REPORTS,
 ];
 
 pub struct Theme {

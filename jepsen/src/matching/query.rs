@@ -40,7 +40,7 @@ impl Query {
             must_match: true,
         };
         if dice.chance(50) {
-            query.kind = query.mutate(dice, &mut shape);
+            query.kind = query.mutate(dice, view, &mut shape);
             query.must_match = false;
         } else if view.from == ORDERS && view.keys.contains(&STATUS) && dice.chance(30) {
             (query.before, query.after) = ("set role reader".to_owned(), "reset role");
@@ -96,7 +96,7 @@ impl Query {
         );
     }
 
-    fn mutate(&mut self, dice: &mut Dice, shape: &mut Shape) -> &'static str {
+    fn mutate(&mut self, dice: &mut Dice, view: &Shape, shape: &mut Shape) -> &'static str {
         let is_subquery = self.kind == SUBQUERY;
         let has_customers = shape.from != ORDERS;
         match dice.index(10) {
@@ -129,6 +129,8 @@ impl Query {
             }
             4 if !shape.keys.is_empty() && !shape.aggregates.is_empty() => {
                 shape.keys.remove(dice.index(shape.keys.len()));
+                // Some of them cannot be combined.
+                shape.aggregates.clone_from(&view.aggregates);
                 "near miss: without a key"
             }
             5 if has_customers => {

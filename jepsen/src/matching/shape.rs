@@ -140,6 +140,11 @@ impl Shape {
         let keys = some(dice, &KEYS.each_ref().map(|key| key.text), 0, 3);
         let mut aggregates = some(dice, &COMBINABLE, 1, 5);
         aggregates.extend(some(dice, &OTHERS, 0, 1));
+        // With these counts, a group can be adjusted after a deletion.
+        if dice.chance(25) {
+            aggregates = some(dice, &["sum(o.n)", "sum(o.amount)", "sum(o.z)"], 1, 3);
+            aggregates.extend(["count(*)", "count(o.n)", "count(o.amount)", "count(o.z)"]);
+        }
         let mut shape = Shape {
             from: from.to_owned(),
             conditions: conditions

@@ -363,6 +363,8 @@ bugs! {
     MatchedViewFailsQuery = "h192",
     /// A commit does not check the reads of a query that a view has answered.
     MatchedReadsUnchecked = "h193",
+    /// Reads that were narrowed at an old snapshot are checked only from the latest state on.
+    NarrowedReadsMove = "h193n",
     /// The change of a join pairs the changes of both inputs twice.
     DeltaJoinsNewRows = "h194",
     /// An adjusted group stays when the transaction has deleted all its rows.

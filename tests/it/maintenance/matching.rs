@@ -300,6 +300,26 @@ fn a_block_conflicts_only_if_the_answer_of_a_view_has_changed() {
 }
 
 #[test]
+fn a_view_adds_no_conflict_after_own_writes() {
+    run(async {
+        let node = Node::start();
+        let setup = [TABLES, TOTALS, "create index on orders (customer)"];
+        let (own, other) = (session(&node, "always", &setup).await, node.sql().await);
+        let change = |id| format!("update orders set amount = amount + 1 where id = {id}");
+        let query =
+            "select sum(amount) from orders join customers c on c.id = customer where name = 'n5'";
+        // The later write moves the name, so only the old snapshot shows which orders were read.
+        let first = format!("{}; {query}", change(5));
+        let last = "update customers set name = name || '.' where id = 5";
+        for (changed, outcome) in [(125, "40001"), (6, OK)] {
+            let steps = [&*first, &change(changed), last];
+            assert_eq!(interleaved(&own, &other, steps).await, outcome, "{changed}");
+        }
+        assert_eq!(usage(&own, "totals").await, "2 0");
+    });
+}
+
+#[test]
 fn a_block_reads_a_view_at_the_cost_of_its_change() {
     run(async {
         let node = Node::start();
@@ -338,11 +358,7 @@ fn a_block_reads_a_view_at_the_cost_of_its_change() {
         must(&sql, "truncate orders").await;
         assert_eq!(column(&sql, paid).await, "");
 
-        for statement in [
-            "rollback",
-            READ_COMMITTED,
-            "begin; delete from orders where id = 7",
-        ] {
+        for statement in ["rollback", "begin; delete from orders where id = 7"] {
             must(&sql, statement).await;
         }
         check("select count from spend where name = 'n8'", "100", 20).await;

@@ -4,7 +4,8 @@
 //! The predicates that a query records may cover more rows than its conditions: LIKE records none,
 //! for example. So a failed check only shows that the answer may have changed. The query is
 //! repeated at the later state, and if the answer is the same, the reads of that run replace the
-//! earlier ones.
+//! earlier ones. A query that a view has answered after own writes runs at its own snapshot instead, which
+//! gives the reads that its tables would have had.
 
 use super::coarse::is_stable;
 use super::plan_read::PlanRead;
@@ -75,20 +76,24 @@ async fn confirm_answers(attempt: &mut Attempt<'_>, latest: &ReadPoint) {
         return;
     };
     for query in txn.reads().outdated_queries(point, &latest.state) {
-        match repeat(attempt, &query, latest).await {
-            Ok((answer, reads)) if is_same_answer(&query, &answer) => {
-                attempt.txn.reads_mut().confirm(&query, reads, latest.ts)
+        let Ok((answer, reads)) = repeat(attempt, &query, latest).await else {
+            return;
+        };
+        match query.repetition {
+            _ if !is_same_answer(&query, &answer) => return,
+            Repetition::AtSnapshot(_) if !Bug::NarrowedReadsMove.is_active() => {
+                attempt.txn.reads_mut().narrow(&query, reads)
             }
-            Ok(_) | Err(_) => return,
+            _ => attempt.txn.reads_mut().confirm(&query, reads, latest.ts),
         }
     }
 }
 
-/// Runs the query without the transaction's own writes, which came after it.
+/// Runs the query without the writes of the transaction that came after it.
 async fn repeat(
     attempt: &mut Attempt<'_>,
     query: &RepeatableQuery,
-    point: &ReadPoint,
+    latest: &ReadPoint,
 ) -> Result<(Vec<Row>, Reads), Failure> {
     let RepeatableQuery {
         exec,
@@ -105,7 +110,7 @@ async fn repeat(
     }
     let on_tables = match repetition {
         Repetition::OnTables(statement) => Some(plan_on_tables(attempt, statement)?),
-        Repetition::Complete | Repetition::Bounded => None,
+        Repetition::Complete | Repetition::Bounded | Repetition::AtSnapshot(_) => None,
     };
     let (exec, finishing) = match &on_tables {
         // The plan may have its columns in other places.
@@ -130,7 +135,13 @@ async fn repeat(
         format,
     };
     let attempt = &mut *guard.attempt;
-    attempt.txn.snapshot_mut().set_read_point(point.clone());
+    let point = if let Repetition::AtSnapshot(past) = repetition {
+        attempt.txn.snapshot_mut().return_to(past);
+        past.point()
+    } else {
+        attempt.txn.snapshot_mut().set_read_point(latest.clone());
+        latest
+    };
     let scope = attempt.txn.reads_mut().open_scope();
     let read = PlanRead {
         exec,
@@ -138,7 +149,7 @@ async fn repeat(
         point,
         as_of: None,
         budget: match repetition {
-            Repetition::Complete => &ANY_ANSWER,
+            Repetition::Complete | Repetition::AtSnapshot(_) => &ANY_ANSWER,
             Repetition::Bounded | Repetition::OnTables(_) => &FEW_ROWS,
         },
     };

@@ -37,7 +37,7 @@ impl<'a> CoarseQuery<'a> {
         statement: Option<&Arc<Prepared>>,
         point: &ReadPoint,
     ) -> Option<CoarseQuery<'a>> {
-        if !CoarseQuery::is_possible(txn, exec, point) {
+        if !CoarseQuery::is_possible(txn, exec) || txn.has_own(&exec.shards, point) {
             return None;
         }
         let repetition = if exec.arrangements().is_empty() {
@@ -57,7 +57,7 @@ impl<'a> CoarseQuery<'a> {
     }
 
     /// Whether the transaction could repeat the query.
-    pub fn is_possible(txn: &Transaction, exec: &SelectExec, point: &ReadPoint) -> bool {
+    pub fn is_possible(txn: &Transaction, exec: &SelectExec) -> bool {
         txn.status().is_block()
             && matches!(
                 exec.path,
@@ -70,7 +70,6 @@ impl<'a> CoarseQuery<'a> {
             && txn.current().pending().is_none()
             && txn.catalog_changes().ops().is_empty()
             && txn.reads().separate_count() < REPEATABLE_MAX
-            && !txn.has_own(&exec.shards, point)
     }
 
     /// For a table plan that has not run, because views have given its answer. `None` if that cannot
@@ -79,11 +78,15 @@ impl<'a> CoarseQuery<'a> {
         txn: &mut Transaction,
         exec: &'a SelectExec,
         answer: &[Row],
+        point: &ReadPoint,
     ) -> Option<CoarseQuery<'a>> {
         (is_stable(exec) && is_small(answer.iter())).then(|| CoarseQuery {
             scope: txn.reads_mut().open_scope(),
             exec,
-            repetition: Repetition::Complete,
+            repetition: match txn.has_own(&exec.shards, point) {
+                true => Repetition::AtSnapshot(txn.keep_snapshot(point)),
+                false => Repetition::Complete,
+            },
         })
     }
 

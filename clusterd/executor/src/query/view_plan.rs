@@ -114,7 +114,7 @@ pub fn fitting<'a>(
             && !attempt.txn.has_own(&plan.shards, point)
             && guards.all(|guard| guard.holds(params, &attempt.context.eval))
             && (!checks_reads(attempt.txn)
-                || CoarseQuery::is_possible(attempt.txn, &select.exec, point)
+                || CoarseQuery::is_possible(attempt.txn, &select.exec)
                 || are_conditions_enough(attempt, select, plan))
     })
 }
@@ -159,38 +159,58 @@ enum Outcome {
     OutOfWork,
     /// The table plan has to answer.
     Abandoned,
-    /// The same after an error, or after a wait of this length.
-    Failed(Duration),
+    /// The same after an error, which may be the query's own.
+    Failed,
+    /// The same after a wait of this length.
+    TimedOut(Duration),
 }
 
 impl<'a> MatchedQuery<'a> {
     pub async fn rows(self, attempt: &mut Attempt<'_>) -> Result<Answer<Vec<Row>>, Failure> {
-        let waited = match self.within_budgets(attempt).await? {
+        let has_failed = match self.within_budgets(attempt).await? {
             Outcome::Answer(rows) => return Ok(Answer::Memory(rows)),
-            Outcome::Failed(waited) => Some(waited),
-            Outcome::OutOfWork | Outcome::Abandoned => None,
+            Outcome::TimedOut(waited) => {
+                self.skip_views(attempt, SKIPPED_FOR.max(waited * SKIPPED_WAITS));
+                false
+            }
+            Outcome::Failed => true,
+            Outcome::OutOfWork | Outcome::Abandoned => false,
         };
-        let (exec, budget) = (&self.select.exec, self.budget);
-        let rows = finished_rows(
+        let rows = self.table_rows(attempt, self.budget).await?;
+        // The views are to blame for an error only if the tables do not have it.
+        if has_failed {
+            self.skip_views(attempt, SKIPPED_FOR);
+        }
+        Ok(rows)
+    }
+
+    fn skip_views(self, attempt: &Attempt<'_>, time: Duration) {
+        let until = attempt.adapter.host().clock.now() + time;
+        (self.plan.usage.iter()).for_each(|view| view.note_failure(until));
+    }
+
+    async fn table_rows(
+        self,
+        attempt: &mut Attempt<'_>,
+        budget: &Budget,
+    ) -> Result<Answer<Vec<Row>>, Failure> {
+        let MatchedQuery {
+            select,
+            finishing,
+            params,
+            point,
+            ..
+        } = self;
+        finished_rows(
             attempt,
-            exec,
-            self.finishing,
-            self.params,
-            self.point,
+            &select.exec,
+            finishing,
+            params,
+            point,
             None,
             budget,
         )
-        .await?;
-        // The views are to blame only now: the error might have been the query's own.
-        if let Some(waited) = waited {
-            let until =
-                attempt.adapter.host().clock.now() + SKIPPED_FOR.max(waited * SKIPPED_WAITS);
-            self.plan
-                .usage
-                .iter()
-                .for_each(|view| view.note_failure(until));
-        }
-        Ok(rows)
+        .await
     }
 
     /// The first three steps.
@@ -292,18 +312,9 @@ impl<'a> MatchedQuery<'a> {
         attempt: &mut Attempt<'_>,
         work: u64,
     ) -> Result<Option<Vec<Row>>, Failure> {
-        let (exec, budget) = (&self.select.exec, self.with_work(work));
         let scope = attempt.txn.reads_mut().open_scope();
-        let rows = finished_rows(
-            attempt,
-            exec,
-            self.finishing,
-            self.params,
-            self.point,
-            None,
-            &budget,
-        );
-        let rows = rows.await.and_then(|rows| Ok(rows.in_memory()?));
+        let rows = self.table_rows(attempt, &self.with_work(work)).await;
+        let rows = rows.and_then(|rows| Ok(rows.in_memory()?));
         let reads = attempt.txn.reads_mut().close_scope(scope);
         match rows {
             Ok(_) => attempt.txn.reads_mut().add(reads),
@@ -347,7 +358,7 @@ impl<'a> MatchedQuery<'a> {
             },
         };
         let Some(rows) = rows else {
-            return Ok(Outcome::Failed(patience.unwrap_or_default()));
+            return Ok(Outcome::TimedOut(patience.unwrap_or_default()));
         };
         match rows.and_then(|rows| Ok(rows.in_memory()?)) {
             Ok(rows) if self.accept(attempt, &rows)? => {
@@ -363,7 +374,7 @@ impl<'a> MatchedQuery<'a> {
                 attempt.cancel.check()?;
                 // A plan with changes fails for a group that it cannot adjust, which is no fault of a view.
                 Ok(match self.plan.matched.changed.is_empty() {
-                    true => Outcome::Failed(Duration::ZERO),
+                    true => Outcome::Failed,
                     false => Outcome::Abandoned,
                 })
             }
@@ -386,7 +397,8 @@ impl<'a> MatchedQuery<'a> {
         if are_conditions_enough(attempt, self.select, self.plan) {
             return bind_reads(attempt, exec, self.params, self.point, None).map(|_| true);
         }
-        let Some(query) = CoarseQuery::answered_by_views(attempt.txn, exec, rows) else {
+        let Some(query) = CoarseQuery::answered_by_views(attempt.txn, exec, rows, self.point)
+        else {
             return Ok(false);
         };
         bind_reads(attempt, exec, self.params, self.point, None)?;

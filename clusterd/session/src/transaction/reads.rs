@@ -9,6 +9,7 @@
 mod queue;
 mod ranges;
 
+use super::snapshot::PastSnapshot;
 use crate::adapter::fair::ContentionKey;
 use crate::adapter::read_point::ReadPoint;
 use crate::statement::params::Params;
@@ -129,6 +130,9 @@ pub enum Repetition {
     Bounded,
     /// As [`Repetition::Bounded`], by a plan of the statement that reads tables instead of views.
     OnTables(Arc<Prepared>),
+    /// By its plan, once, at the snapshot that it has read. That has writes of the transaction, which no later
+    /// state would have as they were then. The run only narrows the reads.
+    AtSnapshot(PastSnapshot),
 }
 
 /// The reads of one query, which are kept apart because they may still be replaced or
@@ -300,11 +304,22 @@ impl ReadSet {
 
     /// A query has given its answer again at a later time, with these reads.
     pub fn confirm(&mut self, query: &Arc<RepeatableQuery>, reads: Reads, answered_at: Timestamp) {
-        let is_same = |own: &Arc<RepeatableQuery>| Arc::ptr_eq(own, query);
-        let mut all = self.all_mut().flat_map(|reads| &mut reads.separate);
-        if let Some(read) = all.find(|read| read.query.as_ref().is_some_and(is_same)) {
+        if let Some(read) = self.reads_of(query) {
             (read.reads, read.answered_at) = (reads, answered_at);
         }
+    }
+
+    /// A query has given its answer again at its own snapshot, with these reads. They are final.
+    pub fn narrow(&mut self, query: &Arc<RepeatableQuery>, reads: Reads) {
+        if let Some(read) = self.reads_of(query) {
+            (read.reads, read.query) = (reads, None);
+        }
+    }
+
+    fn reads_of(&mut self, query: &Arc<RepeatableQuery>) -> Option<&mut SeparateRead> {
+        let is_same = |own: &Arc<RepeatableQuery>| Arc::ptr_eq(own, query);
+        let mut all = self.all_mut().flat_map(|reads| &mut reads.separate);
+        all.find(|read| read.query.as_ref().is_some_and(is_same))
     }
 
     pub fn has_catalog(&self) -> bool {

@@ -7,6 +7,7 @@ use repr::error::Result;
 use repr::{GlobalId, ShardId, SqlError, Timestamp};
 use state::{Outcome, State, Txn};
 use std::collections::BTreeSet;
+use std::fmt;
 use std::sync::Arc;
 use syntax::ast::SnapshotId;
 use table_engine::shard::RebaseError;
@@ -29,7 +30,31 @@ pub struct Snapshot {
     exported: Vec<SnapshotId>,
 }
 
+/// The rows that a statement has seen, including the transaction's writes before it.
+pub struct PastSnapshot {
+    point: ReadPoint,
+    state: Arc<State>,
+}
+
+impl PastSnapshot {
+    pub fn point(&self) -> &ReadPoint {
+        &self.point
+    }
+}
+
+impl fmt::Debug for PastSnapshot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the snapshot at {}", self.point.ts)
+    }
+}
+
 impl Snapshot {
+    /// For a transaction that only repeats a query of another one.
+    pub fn return_to(&mut self, past: &PastSnapshot) {
+        self.read_point = Some(past.point.clone());
+        self.scratch = Some(Arc::clone(&past.state));
+    }
+
     pub(super) fn copy_for_retry(&self) -> Snapshot {
         Snapshot {
             read_point: self.read_point.clone(),
@@ -163,6 +188,14 @@ impl Transaction {
             None => self.snapshot.view(point),
             Some(Some(scratch)) => (scratch, scratch.last_ts()),
             Some(None) => (&point.state, point.ts),
+        }
+    }
+
+    /// The snapshot of the running statement. Later writes do not change it.
+    pub fn keep_snapshot(&self, point: &ReadPoint) -> PastSnapshot {
+        PastSnapshot {
+            point: point.clone(),
+            state: Arc::clone(self.statement_view(point).0),
         }
     }
 

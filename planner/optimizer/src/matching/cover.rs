@@ -5,15 +5,15 @@
 //! then be computed from the view's columns, and from the inputs that are left, which are joined to
 //! the view.
 
-use super::block::{Block, Hoisted};
+use super::block::{Block, Hoisted, Input};
 use super::description::Description;
 use super::groups::Groups;
-use super::unify::{Constants, Unifier, is_value};
+use super::unify::{Constants, Unifier, is_value, may_be_same};
 use super::{Guard, Mismatch, periods};
 use crate::mir_mfp::select;
 use crate::transform::facts::equal_is_identical;
 use fault_injection::Bug;
-use plan::mir::JoinImplementation;
+use plan::mir::{Id, JoinImplementation};
 use plan::{KnownFunc, Mir, ScalarExpr};
 use planner::mir::{boxed, expr};
 use repr::ColumnType;
@@ -80,6 +80,9 @@ impl Attempt<'_> {
         if view.inputs.len() > query.inputs.len() {
             return Err(mismatch);
         }
+        if lacks_a_condition(view, query) {
+            return Err(Mismatch::Condition);
+        }
         let (mut pairings, mut steps) = (0, 0);
         let mut open = vec![(vec![], Unifier::new(self.guards))];
         while let Some((pairing, unifier)) = open.pop() {
@@ -109,6 +112,22 @@ impl Attempt<'_> {
         }
         Err(mismatch)
     }
+}
+
+/// Whether the query reads the view's relations, but no pairing of them can pass [`Cover::check_implied`]. This
+/// rejects most of many similar views, and allocates nothing.
+fn lacks_a_condition(view: &Block, query: &Block) -> bool {
+    let is_read = |input: &Input| {
+        let is_same = |other: &Input| matches!((&input.plan, &other.plan), (Mir::Get { id: own @ Id::Global(_), .. }, Mir::Get { id, .. }) if own == id);
+        query.inputs.iter().any(is_same)
+    };
+    let may_be_implied = |wanted: &ScalarExpr| {
+        expr::as_call(wanted, KnownFunc::IsNotNull).is_some()
+            || query.all_conjuncts().any(|own| may_be_same(wanted, own))
+    };
+    view.inputs.iter().all(is_read)
+        && !view.all_conjuncts().all(may_be_implied)
+        && !Bug::MatchIgnoresCondition.is_active()
 }
 
 /// The sets of columns that conjuncts make identical, each by its first column.

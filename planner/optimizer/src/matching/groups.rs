@@ -178,7 +178,7 @@ impl<'a> GroupPair<'a> {
     }
 
     /// Whether each group of the query is a single row of the cover.
-    fn hwith_same_groups(&self) -> bool {
+    fn has_same_groups(&self) -> bool {
         let (inputs, outputs) = (self.cover.inputs(), &self.attempt.view.block().outputs);
         let types = Vec::from_iter(inputs.iter().flat_map(Mir::types));
         let view_key = (0..self.view.key_count()).map(|at| column_of(outputs, at));
@@ -225,7 +225,7 @@ impl<'a> GroupPair<'a> {
     fn with_same_groups(mut self, block: &Block, at: usize) -> Result<Replacement, Mismatch> {
         let (view, query, above) = (self.view, self.query, self.attempt.view.block());
         let exact_keys = (query.input.outputs.iter()).all(|key| is_exact(key, &query.input.types));
-        if !exact_keys || !self.hwith_same_groups() {
+        if !exact_keys || !self.has_same_groups() {
             return Err(Mismatch::Inputs);
         }
         // Pairs of equal columns of the two aggregations: the view's and the query's.
@@ -315,7 +315,9 @@ impl<'a> GroupPair<'a> {
         let totals = query.aggregates.iter().map(|of| self.total(of, &types));
         let totals = totals.collect::<Result<_, _>>()?;
         let mut rows = reduce_as(rows, self.keys, totals, &query.aggregates);
-        if let Some(default) = &query.default_row {
+        if let Some(default) = &query.default_row
+            && !Bug::MatchLosesEmptyCount.is_active()
+        {
             rows = or_default_row(rows, default.clone());
         }
         let rank = Rank {

@@ -37,6 +37,17 @@ pub(super) fn is_value(e: &ScalarExpr) -> bool {
     }
 }
 
+/// A quick test that [`Unifier::same`] may hold: if the view calls a function, the query calls the same.
+pub(super) fn may_be_same(view: &ScalarExpr, query: &ScalarExpr) -> bool {
+    match (view, query) {
+        (ScalarExpr::Call { func, .. }, ScalarExpr::Call { func: other, .. }) => {
+            func.name() == other.name() || func.commuted() == Some(*other)
+        }
+        (ScalarExpr::Call { .. }, _) => false,
+        _ => true,
+    }
+}
+
 /// Collects the guards of successful comparisons.
 #[derive(Clone)]
 pub(super) struct Unifier {
@@ -227,24 +238,22 @@ impl Trees<'_> {
             return true;
         }
         let (view, query) = (self.view.resolve(view), self.query.resolve(query));
-        let has_same_operator = match (view, query) {
+        match (view, query) {
             (Mir::Get { id, .. }, Mir::Get { id: other, .. }) => {
                 return id == other && matches!(id, Id::Global(_)) && view.arity() == query.arity();
             }
             (Mir::Let { id, .. }, Mir::Let { id: other, .. })
             | (Mir::Recursive { id, .. }, Mir::Recursive { id: other, .. }) => {
                 self.equal_bindings.insert((*id, *other));
-                bare(view) == bare(query)
             }
-            _ => {
-                std::mem::discriminant(view) == std::mem::discriminant(query)
-                    && bare(view) == bare(query)
-            }
-        };
+            _ if std::mem::discriminant(view) != std::mem::discriminant(query) => return false,
+            _ => {}
+        }
         let mut children = view.children().into_iter().zip(query.children());
-        has_same_operator
-            && children.all(|(view, query)| self.compare(view, query))
+        // `bare` copies the plans, so it comes last.
+        children.all(|(view, query)| self.compare(view, query))
             && (self.unifier).compare_all(scalars(view), scalars(query), Constants::Guarded)
+            && bare(view) == bare(query)
     }
 }
 
