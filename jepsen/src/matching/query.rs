@@ -99,6 +99,15 @@ impl Query {
     fn mutate(&mut self, dice: &mut Dice, view: &Shape, shape: &mut Shape) -> &'static str {
         let is_subquery = self.kind == SUBQUERY;
         let has_customers = shape.from != ORDERS;
+        let other = view
+            .aggregates
+            .iter()
+            .find(|of| OTHERS.contains(&of.as_str()));
+        if let Some(other) = other.filter(|_| !is_subquery && dice.chance(25)) {
+            shape.keys.pop();
+            shape.aggregates = vec![other.clone()];
+            return "near miss: an aggregate that cannot be combined";
+        }
         match dice.index(10) {
             0 if !shape.conditions.is_empty() => {
                 shape.conditions.remove(dice.index(shape.conditions.len()));
@@ -129,8 +138,6 @@ impl Query {
             }
             4 if !shape.keys.is_empty() && !shape.aggregates.is_empty() => {
                 shape.keys.remove(dice.index(shape.keys.len()));
-                // Some of them cannot be combined.
-                shape.aggregates.clone_from(&view.aggregates);
                 "near miss: without a key"
             }
             5 if has_customers => {

@@ -243,7 +243,8 @@ pub fn insert_orders(dice: &mut Dice, batch: u32) -> String {
 
 pub fn write(dice: &mut Dice, batch: u32) -> String {
     let id = dice.range(0, 59);
-    match dice.index(7) {
+    match dice.index(8) {
+        7 => format!("delete from o where scale(z) > {}", id % 3),
         5 => format!(
             "update c set region = case region when 'north' then 'south' else 'north' end where id % 3 = {id} % 3"
         ),
