@@ -23,8 +23,10 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Paths with fewer rows are gathered before an order is looked for: then their size is known.
+/// Scans of fewer rows are gathered before an order is looked for: then their size is known.
 const SMALL_ROWS: u64 = 256;
+/// The same for an index. It has counted its rows, and a lookup or a LIMIT may need only a few of them.
+const SMALL_INDEXED_ROWS: u64 = 32;
 /// Rows from which the size of others is guessed.
 pub(super) const SAMPLED_ROWS: usize = 128;
 /// The sample of stored relations, by the cost of the best order so far. A few lookups are cheaper than
@@ -58,7 +60,7 @@ pub(super) enum From<'q> {
     Relation {
         stored: Stored<'q>,
         block: Mfp,
-        access: Access<'q>,
+        access: Box<Access<'q>>,
     },
     Rows(Materialized),
 }
@@ -191,7 +193,7 @@ impl<'q> Query<'q> {
                 stored,
                 block,
                 access,
-            } => (self.source(stored, access, &block)?, block),
+            } => (self.source(stored, *access, &block)?, block),
             From::Rows(rows) => (Pipeline::of_shared(rows), Mfp::identity(arity)),
         })
     }
@@ -238,14 +240,15 @@ impl<'q> Query<'q> {
         let access = self.planner.access(stored, &conditions(&block))?;
         let stays = match access.path {
             Path::Scan if self.env.paths == PathChoice::Indexes => true,
-            Path::Scan | Path::Local(_) => access.rows > SMALL_ROWS,
+            Path::Scan => access.rows > SMALL_ROWS,
+            Path::Local(_) => access.rows > SMALL_INDEXED_ROWS,
             Path::Remote(_) => false,
         };
         if stays {
             return Ok(From::Relation {
                 stored,
                 block,
-                access,
+                access: Box::new(access),
             });
         }
         let rows = self.measured(plan, |query| query.read_by(stored, access, block))?;

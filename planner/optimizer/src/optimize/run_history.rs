@@ -1,4 +1,4 @@
-//! What the executions of a cached plan have shown about their length.
+//! The lengths of the latest executions of a cached plan.
 
 use std::sync::atomic::AtomicU8;
 use std::sync::atomic::Ordering::Relaxed;

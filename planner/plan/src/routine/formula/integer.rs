@@ -16,7 +16,7 @@ pub(super) struct IntegerFormula {
 enum Instruction {
     Variable(usize),
     Literal(i64),
-    /// Its result must fit the width.
+    /// The operator's result must fit the width.
     Apply(Operator, Width),
 }
 
