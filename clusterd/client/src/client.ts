@@ -1,14 +1,20 @@
 // All results that have rows are at one timestamp. So while a query with rows is not running on the current socket,
 // the client passes over progress messages: the other queries go on collecting changes, and all rows are marked stale.
+// It also passes over them while a mutation with optimistic updates is under way.
+import { encodeCall, encodeParams, wellFormed, type Parameter } from "./arguments.js";
 import { Backoff } from "./backoff.js";
+import { Calls } from "./calls.js";
 import { CONNECTION_CLOSED, LIMIT_EXCEEDED, LiveError, ResultTooLargeError } from "./error.js";
-import type { Options } from "./options.js";
-import { encodeParams, requestBytes, SUBSCRIBE_BYTES_MAX, subscribeMessages, wellFormed } from "./protocol.js";
-import type { Param, Reply } from "./protocol.js";
+import type { AnyFunctions, MutateOptions, NameOf, Signatures } from "./functions.js";
+import { Mutations, type Updates } from "./mutations.js";
+import type { Options, SubscribeOptions } from "./options.js";
+import { Overlay } from "./overlay.js";
+import { requestBytes, SUBSCRIBE_BYTES_MAX, subscribeMessages, type Reply } from "./protocol.js";
 import { Query } from "./query.js";
 import type { Result, Row } from "./result.js";
 import { Socket } from "./socket.js";
-import { Syncs } from "./syncs.js";
+import { Syncs, type Sync } from "./syncs.js";
+import type { TypedRow } from "./values.js";
 
 /** A node slows down all logins from an address with many failed ones. */
 const REFUSAL_RETRY_MS = 5000;
@@ -21,17 +27,20 @@ export interface Subscription<R = Row> {
 }
 
 /** Returns at once. The client connects in the background, and again whenever its connection breaks. */
-export function connect(options: Options): Client {
+export function connect<F extends Signatures<F> = AnyFunctions>(options: Options): Client<F> {
   const url = new URL(options.url, typeof location === "undefined" ? undefined : location.href);
   if (!/^(http|ws)s?:$/.test(url.protocol)) throw new TypeError(`${options.url} is not the address of a WebSocket`);
-  return new Client({ ...options, url: url.href.replace(/^http/, "ws") });
+  return new Client<F>({ ...options, url: url.href.replace(/^http/, "ws") });
 }
 
-export class Client {
+/** `F` is the interface that `clusterd types` prints. */
+export class Client<F extends Signatures<F> = AnyFunctions> {
   readonly #options: Options;
   readonly #queries = new Set<Query>();
   readonly #syncs = new Syncs();
   readonly #backoff = new Backoff();
+  readonly #calls: Calls;
+  readonly #mutations: Mutations;
   #socket: Socket;
   #lastId = 0;
   #isFlushScheduled = false;
@@ -40,12 +49,61 @@ export class Client {
 
   constructor(options: Options) {
     this.#options = options;
+    this.#calls = new Calls(options);
+    this.#mutations = new Mutations(this.#calls, {
+      sync: () => this.#sync(),
+      onUpdatesChanged: () => this.#update(() => undefined),
+      onDelayed: (error) => this.#update((query) => query.interrupt(error)),
+    });
     this.#socket = this.#open();
   }
 
   /** Keeps the result of a SELECT current. Subscriptions that are made in one tick get their first rows together. */
-  subscribe<R = Row>(sql: string, params: readonly Param[] = []): Subscription<R> {
-    const query = new Query(wellFormed(sql), encodeParams(params));
+  subscribe<R = TypedRow>(sql: string, params: readonly Parameter[], options: { typed: true }): Subscription<R>;
+  subscribe<R = Row>(sql: string, params?: readonly Parameter[], options?: SubscribeOptions): Subscription<R>;
+  subscribe<R>(sql: string, params: readonly Parameter[] = [], { typed = false }: SubscribeOptions = {}) {
+    return this.#add<R>(new Query({ query: wellFormed(sql), params: encodeParams(params) }, typed));
+  }
+
+  /** Subscribes to the result of a function. Its rows are typed, and show the optimistic updates of mutations. */
+  watch<N extends NameOf<F>>(name: N, args: F[N]["args"]): Subscription<F[N]["row"]> {
+    const overlay = new Overlay(args, () => this.#mutations.updatesOf(name));
+    return this.#add(new Query(encodeCall(name, args), true, overlay));
+  }
+
+  /** Calls a function once, and returns its rows. It neither repeats the call nor waits for mutations. */
+  async call<N extends NameOf<F>>(name: N, args: F[N]["args"]): Promise<F[N]["row"][]> {
+    return this.#calls.once(encodeCall(name, args));
+  }
+
+  /**
+   * Calls a function that writes, after this client's earlier mutations. The call is repeated until it has an answer,
+   * and takes effect once. Resolves to its rows when the subscriptions show its commit. After a rejection it has had no
+   * effect, unless the error's code is 08007.
+   */
+  async mutate<N extends NameOf<F>>(
+    name: N,
+    args: F[N]["args"],
+    { optimistic }: MutateOptions<F> = {},
+  ): Promise<F[N]["row"][]> {
+    return this.#mutations.add(encodeCall(name, args), optimistic as Updates | undefined);
+  }
+
+  /**
+   * Resolves when each subscription has failed, or shows every write that was acknowledged before this call. It waits
+   * through reconnects, and rejects if the login is refused or the client is closed.
+   */
+  sync(): Promise<void> {
+    return this.#sync().done;
+  }
+
+  /** Closes the connection and all subscriptions, without calling their listeners. Unanswered calls are rejected. */
+  close() {
+    for (const query of this.#queries) query.removeListeners();
+    this.#end(new LiveError({ code: CONNECTION_CLOSED, message: "the client is closed" }));
+  }
+
+  #add<R>(query: Query): Subscription<R> {
     this.#queries.add(query);
     this.#scheduleFlush();
     return {
@@ -60,19 +118,9 @@ export class Client {
     };
   }
 
-  /**
-   * Resolves when each subscription has failed, or shows every write that was acknowledged before this call. It waits
-   * through reconnects, and rejects if the login is refused or the client is closed.
-   */
-  sync(): Promise<void> {
+  #sync(): Sync {
     this.#scheduleFlush();
     return this.#syncs.add([...this.#queries]);
-  }
-
-  /** Closes the connection and all subscriptions, without calling their listeners. */
-  close() {
-    for (const query of this.#queries) query.removeListeners();
-    this.#end(new LiveError({ code: CONNECTION_CLOSED, message: "the client is closed" }));
   }
 
   #open(): Socket {
@@ -104,6 +152,7 @@ export class Client {
     this.#endReason = reason;
     this.#socket.close();
     this.#backoff.cancel();
+    this.#calls.close(reason);
     this.#syncs.reject(reason);
     this.#update((query) => this.#fail(query, reason));
   }
@@ -164,7 +213,8 @@ export class Client {
       this.#syncs.answered(synced);
       this.#scheduleFlush();
     }
-    if ([...this.#queries].some((query) => query.isBehind)) return;
+    if (this.#mutations.holdsProgress || [...this.#queries].some((query) => query.isBehind)) return;
+    this.#mutations.dropCommittedUpdates();
     this.#update((query) => {
       query.publish(timestamp);
       this.#checkLimit(query);

@@ -1,15 +1,11 @@
-// The order of SQL values, which arrive as text. Times and intervals become microseconds, if they have the default
-// DateStyle and IntervalStyle.
+// The order of SQL values, which arrive as text. It serves where the server sends no sort keys, and for equal keys.
 import type { Column, ColumnOrder, Value } from "./protocol.js";
+import { intervalMicros, momentMicros } from "./time.js";
 
 export type Comparator<T> = (a: T, b: T) => number;
 type Key = bigint | number | string;
 
-const DAY_MICROS = 86_400_000_000n;
-const DAYS_IN_400_YEARS = 146_097;
 const DECIMAL = /^-?\d+(\.\d+)?$/;
-const MOMENT = /^(?:(\d{4,})-(\d\d)-(\d\d))? ?(\d+:[\d:.]+)?([+-][\d:]+)?( BC)?$/;
-const INTERVAL = /^(?:([+-]?\d+) years? ?)?(?:([+-]?\d+) mons? ?)?(?:([+-]?\d+) days? ?)?([+-]?\d+:[\d:.]+)?$/;
 
 /** For types without an order here, such as arrays. It compares the numbers in a text by their values. */
 const collator = new Intl.Collator("en", { numeric: true });
@@ -38,12 +34,12 @@ export function orderOf(column: Column): Comparator<string> {
   const { type } = column;
   if (isNumeric(column)) return compareNumbers;
   if (type.endsWith("[]")) return collator.compare;
-  if (/^(date|time(stamp)?(tz)?)\b/.test(type)) return byKey(momentKey);
-  if (/^interval\b/.test(type)) return byKey(intervalKey);
+  if (/^(date|time(stamp)?(tz)?)\b/.test(type)) return byKey(momentMicros);
+  if (/^interval\b/.test(type)) return byKey(intervalMicros);
   return /^(uuid|bytea|text|name|character|varchar|bpchar)\b/.test(type) ? compareCodePoints : collator.compare;
 }
 
-const compareKeys = (a: Key, b: Key) => Number(a > b) - Number(a < b);
+export const compareKeys = (a: Key, b: Key) => Number(a > b) - Number(a < b);
 
 /** The operator < compares UTF-16 units, which puts emoji before some other characters. */
 function compareCodePoints(a: string, b: string): number {
@@ -64,37 +60,12 @@ export function compareNumbers(a: string, b: string): number {
   return compareKeys(scaled(a), scaled(b));
 }
 
-function byKey(parse: (text: string) => Key): Comparator<string> {
+function byKey(parse: (text: string) => Key | undefined): Comparator<string> {
   const keys = new Map<string, Key>();
   function keyOf(text: string) {
-    const key = keys.get(text) ?? parse(text);
+    const key = keys.get(text) ?? parse(text) ?? text;
     keys.set(text, key);
     return key;
   }
   return (a, b) => compareKeys(keyOf(a), keyOf(b));
-}
-
-/** Of `-04:05:06.5` or `+02`. */
-function clockMicros(clock = "0"): bigint {
-  const [hours = 0, minutes = 0, seconds = 0] = clock.split(":").map(Number);
-  const micros = BigInt(Math.abs(hours) * 60 + minutes) * 60_000_000n + BigInt(Math.round(seconds * 1e6));
-  return clock.startsWith("-") ? -micros : micros;
-}
-
-function momentKey(text: string): Key {
-  if (text.endsWith("infinity")) return text.startsWith("-") ? -Infinity : Infinity;
-  const [matched, digits = 1, month = 1, day = 1, clock, zone, bc] = MOMENT.exec(text) ?? [];
-  if (!matched) return text;
-  const year = bc ? 1 - Number(digits) : Number(digits);
-  // Date lacks some of SQL's years, but the calendar repeats.
-  const days = Date.UTC(2000 + (year % 400), Number(month) - 1, Number(day)) / 86_400_000;
-  return (
-    BigInt(days + Math.trunc(year / 400) * DAYS_IN_400_YEARS) * DAY_MICROS + clockMicros(clock) - clockMicros(zone)
-  );
-}
-
-function intervalKey(text: string): Key {
-  const [matched, years = 0, months = 0, days = 0, clock] = INTERVAL.exec(text) ?? [];
-  if (!matched) return text;
-  return (BigInt(years) * 360n + BigInt(months) * 30n + BigInt(days)) * DAY_MICROS + clockMicros(clock);
 }

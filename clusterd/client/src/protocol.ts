@@ -1,9 +1,9 @@
-// The messages of GET /live.
+// The messages of GET /live and POST /call.
 
 /** Text as psql shows it, or NULL. */
 export type Value = string | null;
 
-export type Param = string | number | bigint | boolean | null;
+export type Json = string | number | boolean | null | readonly Json[] | { readonly [name: string]: Json };
 
 export interface Column {
   name: string;
@@ -20,6 +20,8 @@ export interface ColumnOrder {
 export interface Change {
   diff: number;
   row: Value[];
+  /** Missing if the query has no ORDER BY, or if the node is too old to know `sort_keys`. */
+  key?: string;
 }
 
 export interface ErrorFields {
@@ -30,12 +32,28 @@ export interface ErrorFields {
   position?: number | null;
 }
 
-export interface SubscriptionRequest {
-  id: number;
-  query: string;
-  params: Value[];
-  resume?: { token: string; timestamp: string };
+export interface FunctionCall {
+  function: string;
+  args: Json;
 }
+
+export interface CallRequest extends FunctionCall {
+  idempotency_key?: string;
+}
+
+export interface CallAnswer {
+  results?: [{ columns: Column[]; rows: Value[][] }];
+  error?: ErrorFields;
+}
+
+/** What a subscription reads. */
+export type Source = { query: string; params: Value[] } | FunctionCall;
+
+export type SubscriptionRequest = Source & {
+  id: number;
+  sort_keys: true;
+  resume?: { token: string; timestamp: string };
+};
 
 export type Request =
   | { type: "auth"; token?: string; database?: string }
@@ -81,16 +99,4 @@ export function subscribeMessages(requests: SubscriptionRequest[]): Request[] {
     freeBytes -= bytes;
   }
   return lists.map((subscriptions) => ({ type: "subscribe", subscriptions }));
-}
-
-/** Replaces halves of surrogate pairs, which `slice` can leave in a text: they would make the whole message invalid. */
-export const wellFormed = (text: string) => text.replace(/\p{Surrogate}/gu, "\uFFFD");
-
-/** Parameters are sent as text, because JSON has no bigint, NaN or Infinity. */
-export function encodeParams(params: readonly Param[]): Value[] {
-  return params.map((param, index) => {
-    if (param === null) return null;
-    if (["string", "number", "bigint", "boolean"].includes(typeof param)) return wellFormed(String(param));
-    throw new TypeError(`parameter $${index + 1} is not a string, number, bigint, boolean or null`);
-  });
 }

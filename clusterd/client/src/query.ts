@@ -1,12 +1,16 @@
 import { Backoff } from "./backoff.js";
-import type { LiveError } from "./error.js";
+import { reportUncaught, type LiveError } from "./error.js";
 import type { ResultLimit } from "./options.js";
-import type { Change, Start, SubscriptionRequest, Value } from "./protocol.js";
-import { LOADING, withRows, type Result } from "./result.js";
+import type { Overlay } from "./overlay.js";
+import type { Change, Source, Start, SubscriptionRequest } from "./protocol.js";
+import { LOADING, withRows, type Entry, type Result } from "./result.js";
 import { RowSet } from "./row-set.js";
+import { rowDecoder } from "./values.js";
 
 /** After so many retries a query gives up its old rows, so that the other results can advance. It still retries. */
 const RETRIES_WITH_ROWS_MAX = 2;
+
+type Listener = (result: Result<unknown>) => void;
 
 type State =
   | { phase: "unsent" | "backoff" | "ended"; id?: undefined }
@@ -15,23 +19,26 @@ type State =
 
 /** One subscription, across sockets. Its listeners learn of a new result only at `notify`. */
 export class Query {
-  readonly #sql: string;
-  readonly #params: Value[];
-  readonly #listeners = new Set<(result: Result) => void>();
+  readonly #source: Source;
+  readonly #isTyped: boolean;
+  readonly #overlay?: Overlay;
+  readonly #listeners = new Set<Listener>();
   readonly #backoff = new Backoff();
   #state: State = { phase: "unsent" };
   /** The rows of the result. They keep their own token, because a later `start` may never reach a progress message. */
-  #published?: { rows: RowSet; resume: SubscriptionRequest["resume"] };
-  #result: Result = LOADING;
-  #notified: Result = LOADING;
+  #published?: { rows: RowSet; runs: readonly Entry[]; resume: SubscriptionRequest["resume"] };
+  /** The server's result, without optimistic updates. */
+  #result: Result<unknown> = LOADING;
+  #notified: Result<unknown> = LOADING;
 
-  constructor(sql: string, params: Value[]) {
-    this.#sql = sql;
-    this.#params = params;
+  constructor(source: Source, isTyped: boolean, overlay?: Overlay) {
+    this.#source = source;
+    this.#isTyped = isTyped;
+    this.#overlay = overlay;
   }
 
   get result() {
-    return this.#result;
+    return this.#overlay?.over(this.#result) ?? this.#result;
   }
 
   /** Its id on the current socket. */
@@ -58,7 +65,7 @@ export class Query {
 
   request(id: number): SubscriptionRequest {
     this.#state = { phase: "sent", id };
-    return { id, query: this.#sql, params: this.#params, resume: this.#published?.resume };
+    return { id, ...this.#source, sort_keys: true, resume: this.#published?.resume };
   }
 
   start({ id, columns, order, resumed, token }: Start) {
@@ -78,19 +85,17 @@ export class Query {
     if (this.#state.phase !== "started") return;
     const { rows, token } = this.#state;
     const changes = rows.apply();
-    const { columns, order, entries } = rows;
-    if (changes.length > 0 || this.#result.status !== "live" || rows !== this.#published?.rows)
-      this.#result = withRows({ status: "live", columns, order, entries, changes });
-    this.#published = { rows, resume: { token, timestamp } };
+    const isSame = this.#result.status === "live" && rows.runs === this.#published?.runs;
+    this.#published = { rows, runs: rows.runs, resume: { token, timestamp } };
+    if (!isSame) this.#setResult(rows, { status: "live", changes });
     this.#backoff.succeeded();
   }
 
   /** Marks its rows as stale. A result without rows only gets the error. */
   interrupt(error: LiveError) {
-    const { status, columns, order, entries } = this.#result;
-    if (status === "failed" || this.#result.error?.message === error.message) return;
-    const fields = { error, columns, order, entries, changes: [] };
-    this.#result = withRows({ ...fields, status: status === "live" ? "stale" : status });
+    if (this.#result.status === "failed" || this.#result.error?.message === error.message) return;
+    if (this.#published) this.#setResult(this.#published.rows, { status: "stale", error, changes: [] });
+    else this.#result = { ...LOADING, error };
   }
 
   /** Discards its rows: they would fall behind the other results, and the user may have lost the right to them. */
@@ -120,7 +125,7 @@ export class Query {
     this.#state = { phase: "ended" };
   }
 
-  listen(listener: (result: Result) => void): () => void {
+  listen(listener: Listener): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
@@ -130,17 +135,20 @@ export class Query {
   }
 
   notify() {
-    if (this.#notified === this.#result) return;
-    this.#notified = this.#result;
+    const { result } = this;
+    if (this.#notified === result) return;
+    this.#notified = result;
     for (const listener of [...this.#listeners]) {
       try {
-        if (this.#listeners.has(listener)) listener(this.#result);
+        if (this.#listeners.has(listener)) listener(result);
       } catch (error) {
-        // Report it as uncaught, but let the other listeners run: they would show an older timestamp otherwise.
-        queueMicrotask(() => {
-          throw error;
-        });
+        // The other listeners must run: they would show an older timestamp otherwise.
+        reportUncaught(error);
       }
     }
+  }
+
+  #setResult({ columns, order, entries, runs }: RowSet, fields: Pick<Result, "status" | "error" | "changes">) {
+    this.#result = withRows({ ...fields, columns, order, entries }, runs, rowDecoder(columns, this.#isTyped));
   }
 }

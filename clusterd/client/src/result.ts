@@ -22,9 +22,9 @@ export interface Result<R = Row> {
   readonly columns: readonly Column[];
   /** The terms of the query's ORDER BY, up to the first one that is not a column. */
   readonly order: readonly ColumnOrder[];
-  /** Sorted by `order`. A row stays the same object for as long as it is in the result. */
+  /** In the order of the query. A row stays the same object for as long as it is in the result. */
   readonly rows: readonly R[];
-  /** The same rows, for queries with equal rows or with columns of equal names. */
+  /** The distinct rows as text, each at the place of its first copy. They have no optimistic updates. */
   readonly entries: readonly Entry[];
   /** The copies that were added since the previous result with these `columns`, or if negative, removed. */
   readonly changes: readonly Entry[];
@@ -32,25 +32,26 @@ export interface Result<R = Row> {
 
 export const LOADING: Result<never> = { status: "loading", columns: [], order: [], rows: [], entries: [], changes: [] };
 
-const rowsByEntries = new WeakMap<readonly Entry[], Row[]>();
-const rowByValues = new WeakMap<readonly Value[], Row>();
+/** Makes the object of a row. */
+export type RowDecoder = (values: readonly Value[]) => unknown;
+
+const rowsByRuns = new WeakMap<readonly Entry[], unknown[]>();
+const rowByValues = new WeakMap<readonly Value[], unknown>();
 
 /** The rows are made when they are first read, because one entry may have millions of copies. */
-export function withRows(fields: Omit<Result, "rows">): Result {
-  const { columns, entries } = fields;
-  const rowOf = (values: readonly Value[]) =>
-    cached(rowByValues, values, () => Object.fromEntries(columns.map(({ name }, at) => [name, values[at] ?? null])));
+export function withRows(fields: Omit<Result, "rows">, runs: readonly Entry[], decode: RowDecoder): Result<unknown> {
+  const rowOf = (values: readonly Value[]) => cached(rowByValues, values, () => decode(values));
   return {
     ...fields,
     get rows() {
-      return cached(rowsByEntries, entries, () =>
-        entries.flatMap(({ values, copies }) => Array.from({ length: copies }, () => rowOf(values))),
+      return cached(rowsByRuns, runs, () =>
+        runs.flatMap(({ values, copies }) => Array.from({ length: copies }, () => rowOf(values))),
       );
     },
   };
 }
 
-function cached<K extends object, V>(cache: WeakMap<K, V>, key: K, compute: () => V): V {
+export function cached<K extends object, V>(cache: WeakMap<K, V>, key: K, compute: () => V): V {
   const value = cache.get(key) ?? compute();
   cache.set(key, value);
   return value;

@@ -1,13 +1,26 @@
 import type { ResultLimit } from "./options.js";
-import { rowOrder, type Comparator } from "./order.js";
+import { compareKeys, rowOrder, type Comparator } from "./order.js";
 import type { Change, Column, ColumnOrder } from "./protocol.js";
 import type { Entry } from "./result.js";
 
-/** The sorted rows of a subscription, and the changes that wait for a progress message. */
+/** The copies of a row that have one sort key. Its `key` consists of the sort key and the `rowKey`. */
+interface Run extends Entry {
+  readonly sortKey: string;
+  readonly rowKey: string;
+}
+
+/**
+ * The sorted rows of a subscription, and the changes that wait for a progress message.
+ *
+ * The server tells equal rows with different sort keys apart, and may change the keys of all rows for one new row.
+ * Only `runs` shows that. Entries and changes go by the values, so a row that has only moved stays the same object.
+ */
 export class RowSet {
-  readonly #current = new Multiset();
-  #sorted: readonly Entry[] = [];
-  #pending = new Multiset();
+  readonly #runs = new Multiset<Run>();
+  readonly #distinct = new Multiset<Entry>();
+  #sortedRuns: readonly Run[] = [];
+  #sortedEntries: readonly Entry[] = [];
+  #pending = new Multiset<Run>();
   /** Whether the pending changes are a whole result, which replaces the rows. */
   #isSnapshot = true;
 
@@ -16,8 +29,14 @@ export class RowSet {
     readonly order: readonly ColumnOrder[],
   ) {}
 
+  /** All rows in their order. The list stays the same object until a row changes or moves. */
+  get runs(): readonly Entry[] {
+    return this.#sortedRuns;
+  }
+
+  /** The distinct rows, each at the place of its first copy. */
   get entries(): readonly Entry[] {
-    return this.#sorted;
+    return this.#sortedEntries;
   }
 
   /** Discards the pending changes. Unless `resumed`, the next ones replace the rows. */
@@ -27,35 +46,45 @@ export class RowSet {
   }
 
   collect(changes: Change[]) {
-    for (const { row, diff } of changes) this.#pending.add({ key: JSON.stringify(row), values: row, copies: diff });
+    for (const { row, diff, key: sortKey = "" } of changes) {
+      const rowKey = JSON.stringify(row);
+      this.#pending.add({ key: sortKey + rowKey, sortKey, rowKey, values: row, copies: diff });
+    }
   }
 
   /** An update of every row has twice as many changes as there are rows. */
   exceeds(limit: ResultLimit) {
-    return this.#current.exceeds(limit, 1) || this.#pending.exceeds(limit, this.#isSnapshot ? 1 : 2);
+    return this.#runs.exceeds(limit, 1) || this.#pending.exceeds(limit, this.#isSnapshot ? 1 : 2);
   }
 
-  /** Applies the pending changes, and returns the difference that they have made. */
+  /** Applies the pending changes, and returns the difference that they have made to the entries. */
   apply(): Entry[] {
     const pending = this.#pending;
-    if (this.#isSnapshot) for (const entry of this.#sorted) pending.add({ ...entry, copies: -entry.copies });
+    if (this.#isSnapshot) for (const run of this.#sortedRuns) pending.add({ ...run, copies: -run.copies });
     this.restart(true);
-    const changes = pending.entries();
-    if (changes.length === 0) return changes;
+    const changedRuns = pending.entries();
+    if (changedRuns.length === 0) return [];
 
-    for (const change of changes) this.#current.add(change);
+    const difference = new Multiset<Entry>();
+    for (const { rowKey, values, copies } of changedRuns) difference.add({ key: rowKey, values, copies });
+    const changes = difference.entries();
+    for (const change of changes) this.#distinct.add(change);
+    // The object of a row is cached by its list of values, so runs share the list of their entry.
+    for (const run of changedRuns) this.#runs.add({ ...run, values: (this.#distinct.get(run.rowKey) ?? run).values });
+
     const compareRows = rowOrder(this.columns, this.order);
-    this.#sorted = insertSorted(
-      this.#sorted.filter(({ key }) => !pending.get(key)),
-      changes.flatMap(({ key }) => this.#current.get(key) ?? []),
-      (a, b) => compareRows(a.values, b.values),
+    this.#sortedRuns = insertSorted(
+      this.#sortedRuns.filter(({ key }) => !pending.get(key)),
+      changedRuns.flatMap(({ key }) => this.#runs.get(key) ?? []),
+      (a, b) => compareKeys(a.sortKey, b.sortKey) || compareRows(a.values, b.values),
     );
+    this.#sortedEntries = [...new Set(this.#sortedRuns.flatMap(({ rowKey }) => this.#distinct.get(rowKey) ?? []))];
     return changes;
   }
 }
 
-class Multiset {
-  readonly #entries = new Map<string, Entry>();
+class Multiset<E extends Entry> {
+  readonly #entries = new Map<string, E>();
   #characters = 0;
 
   get(key: string) {
@@ -66,7 +95,7 @@ class Multiset {
     return [...this.#entries.values()];
   }
 
-  add(change: Entry) {
+  add(change: E) {
     const before = this.get(change.key);
     const copies = (before?.copies ?? 0) + change.copies;
     const length = change.values.reduce((total, value) => total + (value?.length ?? 0), 0);

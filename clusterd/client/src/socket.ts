@@ -1,5 +1,5 @@
 import { CONNECTION_FAILURE, LiveError } from "./error.js";
-import type { Options } from "./options.js";
+import { currentToken, type Options } from "./options.js";
 import type { Reply, Request } from "./protocol.js";
 
 /** A balancer may hold a handshake for a node that does not answer. */
@@ -50,7 +50,7 @@ export class Socket {
 
   async #open() {
     this.#setDeadline(SILENCE_MS_MAX, "the token function does not return");
-    const token = await this.#token();
+    const token = await currentToken(this.#options);
     if (this.#phase === "closed") return;
     this.#setDeadline(HANDSHAKE_MS_MAX);
     this.#socket = new WebSocket(this.#options.url);
@@ -92,20 +92,11 @@ export class Socket {
     if (typeof this.#options.token !== "function" || !this.isReady) return;
     const delayMs = Math.min(Math.max(lifetimeMs * (0.5 + Math.random() / 4), RENEWAL_MS_MIN), TIMER_MS_MAX);
     this.#renewal = setTimeout(() => {
-      this.#token().then(
+      currentToken(this.#options).then(
         (token) => this.send({ type: "auth", token }),
         () => this.#scheduleRenewal(lifetimeMs - delayMs),
       );
     }, delayMs);
-  }
-
-  async #token() {
-    const { token } = this.#options;
-    if (typeof token !== "function") return token;
-    // Without a token, a node that trusts its clients would log in its superuser.
-    const value: unknown = await token();
-    if (typeof value !== "string") throw new TypeError("the token function has returned no string");
-    return value;
   }
 
   #setDeadline(ms: number, message = "the server does not answer") {

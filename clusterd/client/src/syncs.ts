@@ -7,6 +7,12 @@ interface Call {
   reject(error: Error): void;
 }
 
+export interface Sync {
+  readonly done: Promise<void>;
+  /** Whether the last progress message of the current socket includes the writes from before the call. */
+  isAnswered(): boolean;
+}
+
 /** The unfinished calls of `sync()`. They share requests, one at a time, so no number of calls overloads the server. */
 export class Syncs {
   #unsent: Call[] = [];
@@ -15,8 +21,10 @@ export class Syncs {
   /** The server has answered these, but the client may not have published that progress. */
   #answered: Call[] = [];
 
-  add(queries: Query[]): Promise<void> {
-    return new Promise((resolve, reject) => this.#unsent.push({ queries, resolve, reject }));
+  add(queries: Query[]): Sync {
+    let call: Call;
+    const done = new Promise<void>((resolve, reject) => this.#unsent.push((call = { queries, resolve, reject })));
+    return { done, isAnswered: () => this.#answered.includes(call) };
   }
 
   /** Returns the id of the request to send now, if one is due. */

@@ -18,7 +18,9 @@ test("the subscriptions of one tick share a message, without those that were clo
   const { script } = await twoResults(context);
   script.client.subscribe("c").close();
   await script.pass();
-  const queries = script.sent("subscribe").map(({ subscriptions }) => subscriptions.map(({ query }) => query));
+  const queries = script
+    .sent("subscribe")
+    .map(({ subscriptions }) => subscriptions.map((request) => "query" in request && request.query));
   assert.deepEqual(queries, [["a", "b"]]);
 });
 
@@ -193,6 +195,40 @@ test("a result is limited in rows and characters, but may be replaced as a whole
 test("a wrong address or parameter throws at once", (context) => {
   const { client } = new Script(context);
   assert.throws(() => connect({ url: "postgresql://127.0.0.1/" }), /not the address of a WebSocket/);
-  for (const param of [undefined, [1], new Date()] as unknown[])
+  for (const param of [undefined, [undefined], {}, new Date(NaN)] as unknown[])
     assert.throws(() => client.subscribe("", [1, param as Param]), /parameter \$2/);
+});
+
+test("rows follow their sort keys, and a row that only moves stays the same object", async (context) => {
+  const { script, a } = await twoResults(context);
+  await script.reply(start(1, "+z@1 +y@2 +z@3"), progress(2));
+  assert.equal(shown(a), "live z y z");
+  const { rows, entries } = a.result;
+  assert.deepEqual(
+    entries.map(({ values, copies }) => [...values, copies]),
+    [
+      ["z", 2],
+      ["y", 1],
+    ],
+  );
+
+  await script.reply(changes(1, "+x@1 -z@1 +z@2 -y@2 +y@3 -z@3 +z@4"), progress(3));
+  assert.equal(shown(a), "live x z y z");
+  assert.ok(rows.every((row, at) => row === a.result.rows[at + 1]));
+  assert.deepEqual(
+    a.result.changes.map(({ values }) => values),
+    [["x"]],
+  );
+
+  await script.reply(changes(1, "-x@1 +y@1 -y@3 +x@3"), progress(4));
+  assert.equal(shown(a), "live y z x z");
+  assert.deepEqual(a.result.changes, []);
+});
+
+test("after a change to a node that sends no sort keys, rows are sorted by their values", async (context) => {
+  const { script, a } = await twoResults(context);
+  await script.reply(start(1, "+z@1 +y@2"), progress(2));
+  await script.reconnect();
+  await script.reply(start(3, "+z +y +x"), start(4, "+b1"), progress(3));
+  assert.equal(shown(a), "live x y z");
 });

@@ -1,22 +1,17 @@
 // The client against a real node.
 import assert from "node:assert/strict";
-import { createHmac } from "node:crypto";
 import { after, before, test, type TestContext } from "node:test";
 import { connect, type Options } from "../src/index";
 import { Environment } from "./support/environment";
+import { jwt, jwtRule } from "./support/jwt";
 import { until } from "./support/until";
 import { shown } from "./support/shown";
 
-const SECRET = "a secret that only these tests use";
 const environment = new Environment();
 
 before(async () => {
   await environment.start(1);
-  await environment.run(
-    "CREATE ROLE app LOGIN",
-    `CREATE SECRET signing_key AS '${SECRET}'`,
-    "CREATE AUTHENTICATION RULE 1 FOR ROLE app METHOD JWT (ISSUER 'tests', AUDIENCE 'app', KEY SECRET signing_key)",
-  );
+  await environment.run("CREATE ROLE app LOGIN", ...jwtRule(1, "app"));
 });
 after(() => environment.stop());
 
@@ -24,14 +19,6 @@ function open(context: TestContext, token?: Options["token"]) {
   const client = connect({ url: `${environment.url}live`, token });
   context.after(() => client.close());
   return client;
-}
-
-function jwt(sub: string, seconds: number) {
-  const claims = { iss: "tests", aud: "app", sub, exp: Math.ceil(Date.now() / 1000) + seconds };
-  const text = [{ alg: "HS256" }, claims]
-    .map((part) => Buffer.from(JSON.stringify(part)).toString("base64url"))
-    .join(".");
-  return `${text}.${createHmac("sha256", SECRET).update(text).digest("base64url")}`;
 }
 
 test("rows and their total always agree, and sync shows each write, while connections break", async (context) => {
@@ -58,6 +45,7 @@ test("rows and their total always agree, and sync shows each write, while connec
 });
 
 test("rows are sorted as the server sorts them", async (context) => {
+  await environment.run("CREATE TYPE mood AS ENUM ('sad', 'glad')");
   const client = open(context);
   for (const [type, values] of Object.entries({
     bigint: "-10,-9,9007199254740993,9007199254740992,-9007199254740993,-9007199254740992",
@@ -65,6 +53,8 @@ test("rows are sorted as the server sorts them", async (context) => {
     float8: "Infinity,NaN,-Infinity,1e-7,1e30,0,-0",
     text: 'b,B,a10,a9,a,"",é,😀,ｚ',
     boolean: "t,f",
+    mood: "sad,glad",
+    jsonb: '10,9,true,"[]"',
     timestamptz: "2024-10-27 02:00:00.5+01,2024-10-27 02:30:00+02,2024-10-27 02:00:00.25+01,2024-10-27 02:00:00+01",
     date: "infinity,0044-03-15 BC,0500-01-01 BC,0099-01-01,200000-01-01,1970-01-01,-infinity",
     interval: "1 mon,25:00:00,1 day,24:00:00,00:00:00.5,00:00:00.25,-00:00:01,-1 years -2 mons +3 days",
@@ -77,6 +67,22 @@ test("rows are sorted as the server sorts them", async (context) => {
       assert.equal(subscription.result.rows.map(({ i }) => i).join(), expected.join(), from);
     }
   }
+});
+
+test("rows have the order of a column that the result lacks", async (context) => {
+  await environment.run(
+    "CREATE TABLE scores (title text, points int)",
+    "INSERT INTO scores VALUES ('a', 1), ('b', 3), ('c', 2), ('b', 0)",
+  );
+  const client = open(context);
+  const titles = client.subscribe("SELECT title FROM scores ORDER BY points DESC");
+  await client.sync();
+  assert.equal(shown(titles), "live b c a b");
+  assert.deepEqual(titles.result.order, []);
+  environment.disconnect();
+  await environment.run("UPDATE scores SET points = 9 WHERE title = 'a'");
+  await client.sync();
+  assert.equal(shown(titles), "live a b c b");
 });
 
 test("parameters stay values", async (context) => {

@@ -2,12 +2,13 @@ import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { connect, type Client, type Options } from "../../src/index";
-import type { Reply, Request } from "../../src/protocol";
+import type { CallRequest, Reply, Request } from "../../src/protocol";
 
 /** A client whose server and clock the test plays, for sequences that a real node produces only by chance. */
 export class Script {
   readonly client: Client;
   readonly sockets: ScriptedSocket[] = [];
+  readonly calls: { request: CallRequest; respond: (response: Response) => void; lose: (error: Error) => void }[] = [];
 
   constructor(
     private readonly context: TestContext,
@@ -22,7 +23,12 @@ export class Script {
       }
     }
     Object.assign(globalThis, { WebSocket: RecordedSocket });
-    context.mock.timers.enable({ apis: ["setTimeout"] });
+    context.mock.method(globalThis, "fetch", (_url: URL, { body }: { body: string }) => {
+      return new Promise((respond, lose) =>
+        this.calls.push({ request: JSON.parse(body) as CallRequest, respond, lose }),
+      );
+    });
+    context.mock.timers.enable({ apis: ["setTimeout", "Date"] });
     this.client = connect({ url: "ws://127.0.0.1/live", ...options });
     context.after(() => {
       this.client.close();
@@ -50,6 +56,13 @@ export class Script {
 
   async reply(...replies: (Reply | Reply[])[]) {
     for (const reply of replies.flat()) this.socket.onmessage?.({ data: JSON.stringify(reply) });
+    await this.pass();
+  }
+
+  /** Answers the newest call. */
+  async respond(response: Response) {
+    await this.pass();
+    (this.calls.at(-1) ?? assert.fail("the client has made no call")).respond(response);
     await this.pass();
   }
 
@@ -81,9 +94,12 @@ class ScriptedSocket {
   }
 }
 
-/** Of a text such as `-a +b`. */
+/** Of a text such as `-a +b`, or with sort keys `-a@1 +a@2`. */
 export function changes(id: number, text: string): Reply {
-  const list = text.split(" ").map((word) => ({ diff: word.startsWith("-") ? -1 : 1, row: [word.slice(1)] }));
+  const list = text.split(" ").map((word) => {
+    const [value = "", key] = word.slice(1).split("@");
+    return { diff: word.startsWith("-") ? -1 : 1, row: [value], key };
+  });
   return { type: "changes", id, changes: list };
 }
 
@@ -100,4 +116,12 @@ export const progress = (time: number, synced?: number[]): Reply => ({
 
 export function failure(id: number | undefined, code: string, retry_ms?: number): Reply {
   return { type: "failure", id, error: { code, message: code }, retry_ms };
+}
+
+export function answer(value: string): Response {
+  return Response.json({ results: [{ columns: [{ name: "n", type: "integer" }], rows: [[value]] }] });
+}
+
+export function refusal(code: string, status = 400, headers: HeadersInit = {}): Response {
+  return Response.json({ error: { code, message: code } }, { status, headers });
 }
