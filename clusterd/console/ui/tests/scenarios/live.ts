@@ -28,6 +28,21 @@ scenario("a view typed into the editor shows a commit through another node withi
   await tab.sees("bob 7", "Rows");
 });
 
+scenario("live rows have the order of a column that is not shown", async (tab) => {
+  await environment.run(
+    "CREATE TABLE scores (title text, points int)",
+    "INSERT INTO scores VALUES ('a', 1), ('b', 3), ('c', 2)",
+  );
+  const rows = tab.region("Rows").locator("tbody");
+  await tab.open("live");
+  await tab.submit("SELECT title FROM scores ORDER BY points DESC");
+  await tab.sees(/^ ?b c a$/, rows);
+  await environment.run("UPDATE scores SET points = 9 WHERE title = 'a'");
+  await tab.sees(/^ ?a b c$/, rows);
+  await environment.run("DELETE FROM scores WHERE title = 'b'");
+  await tab.sees(/^ ?a − b c$/, rows);
+});
+
 scenario("a hidden tab has no connection, and catches up when it is shown", async (tab) => {
   await environment.run("CREATE TABLE visits (n int)", "INSERT INTO visits VALUES (100)");
   await tab.open("live");

@@ -95,6 +95,31 @@ scenario("the catalog shows routines, triggers and privileges on columns", async
   await tab.sees("RETURN NEW;", "Definition");
 });
 
+scenario("the catalog shows policies, and whether they apply", async (tab) => {
+  await environment.run(
+    "CREATE ROLE author",
+    "CREATE TABLE drafts (owner text, words int)",
+    "CREATE POLICY own ON drafts USING (owner = current_user)",
+    "CREATE POLICY short ON drafts AS RESTRICTIVE FOR INSERT TO author WITH CHECK (words < 100)",
+  );
+  await tab.open("catalog", { name: "drafts" });
+  await tab.sees(/own permissive ALL public \(?owner = current_user/i, "Policies");
+  await tab.sees(/short restrictive INSERT author \(?words < 100/, "Policies");
+  await tab.sees("row-level security disabled", "Policies");
+  await environment.run(
+    "ALTER TABLE drafts ENABLE ROW LEVEL SECURITY",
+    "CREATE MATERIALIZED VIEW lengths AS SELECT owner, sum(words) FROM drafts GROUP BY owner",
+    "ALTER TABLE drafts FORCE ROW LEVEL SECURITY",
+  );
+  await tab.sees("row-level security forced", "Policies");
+
+  await tab.open("catalog", { name: "lengths" });
+  await tab.sees(/row-level security enabled.*There is no policy/, "Policies");
+  await environment.run("CREATE POLICY mine ON lengths FOR SELECT USING (owner = current_user)");
+  await tab.sees("mine permissive SELECT public", "Policies");
+  await environment.run("DROP TABLE drafts CASCADE");
+});
+
 scenario("markup in names, values, comments and errors stays text", async (tab) => {
   const markup = '<img src=x onerror="alert(1)" id=planted>';
   const [name, view] = [identifier(markup), `${markup}2`];
@@ -106,6 +131,7 @@ scenario("markup in names, values, comments and errors stays text", async (tab) 
     `CREATE MATERIALIZED VIEW ${identifier(view)} AS SELECT ${name}::int FROM ${name}`,
     `CREATE FUNCTION ${name}() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'body ${markup}'; END $$`,
     `CREATE TRIGGER ${name} BEFORE DELETE ON ${name} EXECUTE FUNCTION ${name}()`,
+    `CREATE POLICY ${name} ON ${name} USING (${name} <> 'policy ${markup}')`,
   );
   async function seesAsText(text: string, region?: string) {
     await tab.sees(text, region);
@@ -127,6 +153,7 @@ scenario("markup in names, values, comments and errors stays text", async (tab) 
   await seesAsText(`about ${markup}`);
   await seesAsText(`column ${markup}`, "Columns");
   await seesAsText("<img src=x", "What feeds what");
+  await seesAsText(`policy ${markup}`, "Policies");
   await seesAsText(markup, "Triggers");
   await tab.region("Triggers").getByRole("link").click();
   await seesAsText(`body ${markup}`, "Definition");

@@ -21,6 +21,7 @@ import { useWatch } from "../../server/watch";
 import { Graph } from "./graph";
 import { ObjectList, useSizes } from "./list";
 import { Lookup } from "./lookup";
+import { Policies } from "./policies";
 import { RoutineDetails } from "./routine";
 import { NO_PROGRESS, SOURCE_STOPPED, statusBadge, useStatuses } from "./status";
 import { TableStorage, ViewStorage } from "./storage";
@@ -126,6 +127,7 @@ function Details({ object, all }: { object: CatalogObject; all: CatalogObject[] 
           </Loaded>
         </Card>
       </div>
+      {(object.type === "table" || object.type === "materialized view") && <Policies object={object} />}
       {(object.type === "table" || object.type === "view") && <Triggers object={object} />}
       <Card title="Definition">
         <Loaded watched={definition}>

@@ -3,7 +3,6 @@
 // An update arrives as a removal and an addition. If they are the only ones with their first value, or the result has
 // one row, they are shown as one changed row: otherwise a busy aggregate would be mostly struck-out lines.
 import type { Entry } from "@clusterd/client";
-import { rowOrder } from "@clusterd/client/order";
 import { groupBy } from "../../lib/values";
 import type { Rows } from "../../server/live";
 
@@ -22,7 +21,8 @@ export type MarkedEntry = Entry & { mark?: Mark };
 export class RecentChanges {
   /** The client keeps an entry as the same object until it changes. */
   private readonly marks = new WeakMap<Entry, Mark>();
-  private removed: Entry[] = [];
+  /** Each with the place that it had among the rows. The browser cannot compute the order of a query. */
+  private removed: { entry: Entry; place: number }[] = [];
   private logged: (Entry & { atMs: number })[] = [];
 
   constructor(private rows: Rows) {}
@@ -33,15 +33,21 @@ export class RecentChanges {
   }
 
   record(rows: Rows, atMs: number) {
-    if (rows.changes.length === 0) return;
+    if (rows.changes.length === 0) {
+      // The rows may have moved.
+      this.rows = rows;
+      return;
+    }
     const isSingle = this.rows.entries.length === 1 && rows.changes.length === 2;
     const groups = [...groupBy(rows.changes, ({ values }) => (isSingle ? null : values[0])).values()];
     const changed = new Set(rows.changes.map(({ key }) => key));
     const present = new Map(rows.entries.filter(({ key }) => changed.has(key)).map((entry) => [entry.key, entry]));
-    for (const group of groups) this.markGroup(group, present, atMs);
+    const places = new Map(this.entries(atMs).map(({ key }, place) => [key, place]));
+    const gone = groups.flatMap((group) => this.markGroup(group, present, atMs));
+    for (const entry of gone) this.removed.push({ entry, place: places.get(entry.key) ?? 0 });
     const latest = groups.flat().slice(0, LOG_ENTRIES_MAX);
     this.logged = [...latest.map((change) => ({ ...change, atMs })), ...this.logged].slice(0, LOG_ENTRIES_MAX);
-    this.removed = this.removed.slice(-REMOVED_ROWS_MAX).filter(({ key }) => !present.has(key));
+    this.removed = this.removed.slice(-REMOVED_ROWS_MAX).filter(({ entry }) => !present.has(entry.key));
     this.rows = rows;
   }
 
@@ -51,23 +57,27 @@ export class RecentChanges {
       const mark = this.marks.get(entry);
       return mark && nowMs - mark.atMs < MARK_MS ? { ...entry, mark } : entry;
     };
-    const removed = this.removed.map(marked).filter(({ mark }) => mark);
-    const compare = rowOrder(this.rows.columns, this.rows.order);
-    return [...this.rows.entries.map(marked), ...removed].sort((a, b) => compare(a.values, b.values));
+    const entries = this.rows.entries.map(marked);
+    for (const { entry, place } of this.removed.toSorted((a, b) => a.place - b.place)) {
+      const removed = marked(entry);
+      if (removed.mark) entries.splice(place, 0, removed);
+    }
+    return entries;
   }
 
-  private markGroup(group: Entry[], present: Map<string, Entry>, atMs: number) {
+  /** Returns the rows that the group has removed. */
+  private markGroup(group: Entry[], present: Map<string, Entry>, atMs: number): Entry[] {
     const [before, after] = group.sort((a, b) => a.copies - b.copies);
     const updated = group.length === 2 && after?.copies === 1 && present.get(after.key);
     if (updated && before?.copies === -1) {
       this.marks.set(updated, { kind: "changed", atMs, before: before.values });
-      return;
+      return [];
     }
-    for (const change of group) {
+    return group.flatMap((change) => {
       const entry = present.get(change.key) ?? { ...change, copies: 0 };
       const kind = change.copies > 0 ? "added" : "changed";
       this.marks.set(entry, { kind: entry.copies === 0 ? "removed" : kind, atMs });
-      if (entry.copies === 0) this.removed.push(entry);
-    }
+      return entry.copies === 0 ? [entry] : [];
+    });
   }
 }
