@@ -6,15 +6,18 @@ create function user_id() returns text stable
 
 create table members (user_id text, team text, primary key (user_id, team));
 
+create type stage as enum ('To do', 'Doing', 'Done');
+
 create table cards (
   id uuid primary key default gen_random_uuid(),
   team text not null,
   title text not null check (length(title) between 1 and 200),
   points int not null check (points between 1 and 99),
-  stage text not null default 'To do' check (stage in ('To do', 'Doing', 'Done')),
-  created timestamptz not null default now()
+  stage stage not null default 'To do',
+  -- When the card came into its stage.
+  placed timestamptz not null default now()
 );
-create index on cards (team);
+create index on cards (team, stage, placed desc, title);
 
 create materialized view totals as
   select team, stage, count(*) as cards, sum(points) as points from cards group by team, stage;

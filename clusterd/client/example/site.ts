@@ -5,8 +5,7 @@ import { serve } from "./serve";
 
 const TYPES: Record<string, string> = { ".html": "text/html", ".css": "text/css", ".js": "text/javascript" };
 
-/** Bundles the page, and serves its three files. The board has no other backend. */
-export async function startSite(origins: Origins, mode: "development" | "production") {
+export async function bundlePage(origins: Origins, mode: "development" | "production") {
   const { outputFiles } = await build({
     absWorkingDir: import.meta.dirname,
     entryPoints: ["page/index.html", "page/style.css", "page/main.tsx"],
@@ -17,6 +16,12 @@ export async function startSite(origins: Origins, mode: "development" | "product
     outdir: "/",
     write: false,
   });
+  return outputFiles;
+}
+
+/** Serves the three files of the page. The board has no other backend. */
+export async function startSite(origins: Origins) {
+  const outputFiles = await bundlePage(origins, "development");
   return serve(origins.site, ({ url = "/" }, response) => {
     const name = url.slice(1).replace(/\?.*/, "") || "index.html";
     const file = outputFiles.find(({ path }) => basename(path) === name);

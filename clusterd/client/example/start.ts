@@ -12,7 +12,7 @@ const origins = { site: origin(0), issuer: origin(1), database: origin(2) };
 const sqlPort = port + 3;
 const password = randomBytes(16).toString("hex");
 
-await Promise.all([startSite(origins, "development"), startIssuer(origins)]);
+await Promise.all([startSite(origins), startIssuer(origins)]);
 await startNode(origins, sqlPort, password);
 await setUp(origins, password);
 console.log(`The board:     ${origins.site}/

@@ -1,11 +1,11 @@
-import { useLive } from "@clusterd/client/react";
+import { useWatch } from "@clusterd/client/react";
 import { useState } from "react";
 import { Board } from "./board";
-import type { Database } from "./database";
+import type { BoardClient } from "./mutations";
 
-export function App({ database }: { database: Database }) {
-  const user = useLive<{ name: string }>(database.client, "select user_id() as name");
-  const teams = useLive<{ team: string }>(database.client, "select team from members order by team");
+export function App({ client }: { client: BoardClient }) {
+  const user = useWatch(client, "my_name", {});
+  const teams = useWatch(client, "my_teams", {});
   const [chosen, choose] = useState<string>();
   const shown = (teams.rows.find(({ team }) => team === chosen) ?? teams.rows[0])?.team;
   return (
@@ -20,12 +20,12 @@ export function App({ database }: { database: Database }) {
           ))}
         </nav>
         {teams.status === "stale" && <span role="status">Reconnecting…</span>}
-        <b>{user.rows[0]?.name}</b>
+        <b>{user.rows[0]?.my_name}</b>
         <a href="/">Switch user</a>
       </header>
       {teams.error && teams.status !== "stale" && <p role="alert">{teams.error.message}</p>}
       {teams.status === "live" && shown === undefined && <p>You are not a member of any team.</p>}
-      {shown !== undefined && <Board database={database} team={shown} />}
+      {shown !== undefined && <Board client={client} team={shown} />}
     </>
   );
 }

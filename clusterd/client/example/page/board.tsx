@@ -1,66 +1,70 @@
-import { useLive } from "@clusterd/client/react";
+import { useWatch } from "@clusterd/client/react";
 import { useState } from "react";
-import type { Database } from "./database";
+import { addCard, deleteCard, moveCard, type BoardClient, type Card, type Stage } from "./mutations";
 
-const STAGES = ["To do", "Doing", "Done"];
-const CARDS = "select id, title, points, stage, created from cards where team = $1 order by created, title";
-const TOTALS = "select stage, cards, points from totals where team = $1";
+const STAGES: Stage[] = ["To do", "Doing", "Done"];
 
-type Card = Record<"id" | "title" | "points" | "stage", string>;
-type Total = Record<"stage" | "cards" | "points", string>;
-/** Resolves to whether the statement has succeeded. */
-type Write = (query: string, params: string[]) => Promise<boolean>;
+interface Props {
+  client: BoardClient;
+  team: string;
+  /** Shows that a mutation is under way, and then its error. */
+  track: (mutation: Promise<unknown>) => void;
+}
 
-const plural = (number: string, noun: string) => `${number} ${noun}${number === "1" ? "" : "s"}`;
+const plural = (count: number | bigint, noun: string) => `${count} ${noun}${Number(count) === 1 ? "" : "s"}`;
 
-export function Board({ database, team }: { database: Database; team: string }) {
-  const cards = useLive<Card>(database.client, CARDS, [team]);
-  const totals = useLive<Total>(database.client, TOTALS, [team]);
-  const [writeError, setWriteError] = useState<Error>();
-  const error = [cards, totals].find(({ status }) => status === "failed")?.error ?? writeError;
-  const hasRows = [cards, totals].every(({ status }) => status === "live" || status === "stale");
+export function Board({ client, team }: Omit<Props, "track">) {
+  const [unsaved, setUnsaved] = useState(0);
+  const [error, setError] = useState<Error>();
 
-  async function write(query: string, params: string[]) {
-    setWriteError(undefined);
-    try {
-      await database.write(query, params);
-      return true;
-    } catch (error) {
-      setWriteError(error as Error);
-      return false;
-    }
+  function track(mutation: Promise<unknown>) {
+    setError(undefined);
+    setUnsaved((count) => count + 1);
+    void mutation.catch(setError).then(() => setUnsaved((count) => count - 1));
   }
 
   return (
     <>
-      <NewCard team={team} write={write} />
+      <NewCard client={client} team={team} track={track} />
       {error && <p role="alert">{error.message}</p>}
-      <div className="stages">
-        {hasRows &&
-          STAGES.map((stage) => {
-            const total = totals.rows.find((row) => row.stage === stage) ?? { cards: "0", points: "0" };
-            return (
-              <section key={stage} aria-label={stage}>
-                <h2>
-                  {stage} <small>{`${plural(total.cards, "card")}, ${plural(total.points, "point")}`}</small>
-                </h2>
-                {cards.rows.map((card) => card.stage === stage && <CardView key={card.id} card={card} write={write} />)}
-              </section>
-            );
-          })}
+      <div className="stages" aria-busy={unsaved > 0}>
+        {STAGES.map((stage) => (
+          <Column key={stage} client={client} team={team} track={track} stage={stage} />
+        ))}
       </div>
+      {unsaved > 0 && <footer>Saving {plural(unsaved, "change")}…</footer>}
     </>
   );
 }
 
-function CardView({ card, write }: { card: Card; write: Write }) {
+function Column({ stage, ...props }: Props & { stage: Stage }) {
+  const { client, team } = props;
+  const cards = useWatch(client, "newest_cards", { team, stage }, { keepPrevious: true });
+  const totals = useWatch(client, "team_totals", { team }, { keepPrevious: true });
+  const failed = [cards, totals].find(({ status }) => status === "failed");
+  if (failed) return <p role="alert">{failed.error?.message}</p>;
+  // A result has no columns until its first rows have arrived.
+  if (cards.columns.length === 0 || totals.columns.length === 0) return null;
+  const total = totals.rows.find((row) => row.stage === stage);
+  const older = Number(total?.cards ?? 0) - cards.rows.length;
+  return (
+    <section aria-label={stage}>
+      <h2>
+        {stage} <small>{`${plural(total?.cards ?? 0, "card")}, ${plural(total?.points ?? 0, "point")}`}</small>
+      </h2>
+      {cards.rows.map((card) => (
+        <CardView key={card.id} card={card} {...props} />
+      ))}
+      {older > 0 && <p>and {plural(older, "older card")}</p>}
+    </section>
+  );
+}
+
+function CardView({ client, track, card }: Props & { card: Card }) {
   const position = STAGES.indexOf(card.stage);
-  const mover = (arrow: string, stage?: string) =>
+  const mover = (arrow: string, stage?: Stage) =>
     stage && (
-      <button
-        aria-label={`Move to ${stage}`}
-        onClick={() => void write("update cards set stage = $1 where id = $2", [stage, card.id])}
-      >
+      <button aria-label={`Move to ${stage}`} onClick={() => track(moveCard(client, card, stage))}>
         {arrow}
       </button>
     );
@@ -70,29 +74,22 @@ function CardView({ card, write }: { card: Card; write: Write }) {
       <small>{plural(card.points, "point")}</small>
       {mover("←", STAGES[position - 1])}
       {mover("→", STAGES[position + 1])}
-      <button aria-label="Delete" onClick={() => void write("delete from cards where id = $1", [card.id])}>
+      <button aria-label="Delete" onClick={() => track(deleteCard(client, card))}>
         ×
       </button>
     </article>
   );
 }
 
-function NewCard({ team, write }: { team: string; write: Write }) {
+function NewCard({ client, team, track }: Props) {
   const [title, setTitle] = useState("");
   const [points, setPoints] = useState("1");
-  const [isSaving, setSaving] = useState(false);
-
-  async function add() {
-    setSaving(true);
-    if (await write("insert into cards (team, title, points) values ($1, $2, $3)", [team, title, points])) setTitle("");
-    setSaving(false);
-  }
-
   return (
     <form
       onSubmit={(event) => {
         event.preventDefault();
-        void add();
+        track(addCard(client, team, title, Number(points)));
+        setTitle("");
       }}
     >
       <input
@@ -100,7 +97,6 @@ function NewCard({ team, write }: { team: string; write: Write }) {
         placeholder="A new card"
         required
         maxLength={200}
-        readOnly={isSaving}
         value={title}
         onChange={(event) => setTitle(event.target.value)}
       />
@@ -113,7 +109,7 @@ function NewCard({ team, write }: { team: string; write: Write }) {
         value={points}
         onChange={(event) => setPoints(event.target.value)}
       />
-      <button disabled={isSaving}>Add</button>
+      <button>Add</button>
     </form>
   );
 }

@@ -1,8 +1,9 @@
+import { connect } from "@clusterd/client";
 import { StrictMode } from "react";
 import { createRoot } from "react-dom/client";
 import type { Origins } from "../config";
 import { App } from "./app";
-import { openDatabase } from "./database";
+import type { Functions } from "./functions";
 import { signIn } from "./login";
 
 /** The bundler fills it in. */
@@ -12,10 +13,10 @@ const root = createRoot(document.body.appendChild(document.createElement("main")
 try {
   const login = await signIn(ORIGINS.issuer);
   if (login) {
-    const database = openDatabase(ORIGINS.database, login.token);
+    const client = connect<Functions>({ url: `${ORIGINS.database}/live`, token: login.token });
     root.render(
       <StrictMode>
-        <App database={database} />
+        <App client={client} />
       </StrictMode>,
     );
   }

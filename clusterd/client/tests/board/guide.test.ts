@@ -6,14 +6,14 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { BoardTab } from "../support/board-tab";
 import { BINARY, Node } from "../support/environment";
+import { codeOfGuide } from "../support/guide";
 import { launch } from "../support/tab";
 import { until } from "../support/until";
 
-const guide = readFileSync("../../docs/guides/team-board.md", "utf8");
-const [removal = "", ...excerpts] = Array.from(guide.matchAll(/```(?:sql|ts)\n([^]*?)```/g), ([, code = ""]) => code);
+const [removal = "", ...excerpts] = codeOfGuide("sql|ts");
 
 test("the guide's code is the example's", () => {
-  const files = ["schema.sql", "page/board.tsx", "page/database.ts"];
+  const files = ["schema.sql", "api.sql", "page/main.tsx", "page/board.tsx", "page/mutations.ts"];
   const source = files.map((file) => readFileSync(`example/${file}`, "utf8")).join("");
   assert.ok(excerpts.length > 0);
   for (const line of excerpts.join("").split("\n")) assert.ok(source.includes(line), line);

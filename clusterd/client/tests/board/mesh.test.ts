@@ -1,24 +1,21 @@
-// Two pages of the example, through nginx in front of three nodes. The tests build on each other.
+// Two pages of the example, through the guide's nginx in front of three nodes. The tests build on each other.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { readFileSync } from "node:fs";
 import { after, afterEach, before, test } from "node:test";
-import { startIssuer } from "../../example/issuer";
-import { setUp } from "../../example/setup";
-import { startSite } from "../../example/site";
-import { BoardTab } from "../support/board-tab";
-import { Environment, freePort } from "../support/environment";
-import { startNginx } from "../support/nginx";
-import { launch } from "../support/tab";
+import type { CallAnswer } from "../../src/protocol";
+import type { BoardTab } from "../support/board-tab";
+import { Deployment } from "../support/deployment";
+import { BINARY } from "../support/environment";
+import { jwt, jwtRule } from "../support/jwt";
 import { until } from "../support/until";
 
-const PASSWORD = "of the superuser";
-/** Short, so that the pages renew their tokens during the tests. */
-const TOKEN_SECONDS = 20;
+const TOKEN_BYTES_MAX = 32 * 1024;
 const CHANGES = 20;
 const LATENCY_MS_MAX = 200;
 
-const environment = new Environment();
-const cleanups: (() => unknown)[] = [() => environment.stop()];
-let database: string;
+const deployment = new Deployment();
+const { environment } = deployment;
 let ann: BoardTab;
 let bob: BoardTab;
 let killedId: number | undefined;
@@ -28,27 +25,12 @@ const tokensOf = ({ sent }: BoardTab) =>
   sent.flatMap(({ message }) => (JSON.parse(message) as { token?: string }).token ?? []);
 
 before(async () => {
-  const [site, issuer] = [`http://127.0.0.1:${await freePort()}`, `http://127.0.0.1:${await freePort()}`];
-  await environment.start(3, [`--http-origins=${site}`]);
-  await environment.settled();
-  await environment.run(`ALTER ROLE clusterd PASSWORD '${PASSWORD}'`);
-  for (const node of environment.nodes) node.password = PASSWORD;
-  const nginx = await startNginx(environment.folder, environment.nodes);
-  cleanups.push(nginx.stop);
-  database = new URL(nginx.url).origin;
-  const origins = { site, issuer, database };
-  for (const server of [await startSite(origins, "production"), await startIssuer(origins, TOKEN_SECONDS)])
-    cleanups.push(() => server.close());
-  await setUp(origins, PASSWORD);
-  const browser = await launch();
-  cleanups.push(() => browser.close());
-  ann = await BoardTab.signIn(browser, origins, "ann");
-  bob = await BoardTab.signIn(browser, origins, "bob");
+  await deployment.start();
+  ann = await deployment.signIn("ann");
+  bob = await deployment.signIn("bob");
 });
 
-after(async () => {
-  for (const cleanup of cleanups.reverse()) await cleanup();
-});
+after(() => deployment.stop());
 
 afterEach(async () => {
   for (const tab of [ann, bob]) {
@@ -57,19 +39,36 @@ afterEach(async () => {
   }
 });
 
-/** Runs a statement of the user's own choice, and returns its rows, tag or SQLSTATE. */
-async function runAs(tab: BoardTab, query: string) {
-  const response = await fetch(`${database}/sql`, {
-    method: "POST",
-    headers: { authorization: `Bearer ${String(tokensOf(tab).at(-1))}`, "content-type": "application/json" },
-    body: JSON.stringify({ query }),
-  });
-  const answer = (await response.json()) as {
-    results?: [{ tag: string; rows?: string[][] }];
-    error?: { code: string };
-  };
-  return answer.error?.code ?? answer.results?.[0].rows?.join() ?? answer.results?.[0].tag;
+/** Another page of the site, whose requests and errors do not count as the board's. */
+async function sidePage(tab: BoardTab) {
+  const page = await tab.page.context().newPage();
+  await page.goto(`${tab.page.url()}style.css`);
+  return page;
 }
+
+/** Sends a request of the user's own choice, and returns its rows, SQLSTATE or status. */
+async function post(tab: BoardTab, path: string, body: object, token = String(tokensOf(tab).at(-1))) {
+  const page = await sidePage(tab);
+  const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };
+  const answer = await page.evaluate(
+    async ([path, request]) => {
+      const response = await fetch(path, request);
+      return response.json().catch(() => ({ error: { code: `status ${response.status}` } })) as Promise<CallAnswer>;
+    },
+    [path, { method: "POST", headers, body: JSON.stringify(body) }] as const,
+  );
+  await page.close();
+  return answer.error?.code ?? answer.results?.[0].rows.join();
+}
+
+const callAs = (tab: BoardTab, name: string, args: unknown[]) => post(tab, "/call", { function: name, args });
+
+test("the committed types are those that the generator prints", () => {
+  const { address, password } = environment.node();
+  const args = ["types", "--schema", "api", `postgres://clusterd@${address}/clusterd`];
+  const printed = execFileSync(BINARY, args, { encoding: "utf8", env: { ...process.env, PGPASSWORD: password } });
+  assert.equal(readFileSync("example/page/functions.ts", "utf8"), printed);
+});
 
 test("a user reads and writes only the cards and totals of the user's teams", async () => {
   await ann.sees("3 cards, 10 points Add a dark theme", "To do");
@@ -77,11 +76,42 @@ test("a user reads and writes only the cards and totals of the user's teams", as
   await bob.sees("1 card, 8 points Forecast the returns", "To do");
   await bob.click("Web");
   await bob.sees("3 cards, 10 points Add a dark theme", "To do");
-  for (const relation of ["members", "cards", "totals"])
-    assert.equal(await runAs(ann, `select distinct team from ${relation}`), "Web");
-  assert.equal(await runAs(ann, "delete from cards where team = 'Data'"), "DELETE 0");
-  assert.equal(await runAs(ann, "update cards set team = 'Data'"), "42501");
-  assert.equal(await runAs(ann, "insert into members values ('ann', 'Data')"), "42501");
+  const card = await environment.node().value("SELECT id FROM cards WHERE title = 'Forecast the returns'");
+  assert.equal(await callAs(ann, "newest_cards", ["Data", "To do"]), "");
+  assert.equal(await callAs(ann, "team_totals", ["Data"]), "");
+  assert.equal(await callAs(ann, "add_card", [crypto.randomUUID(), "Data", "Planted", 1]), "42501");
+  assert.equal(await callAs(ann, "move_card", [card, "Done"]), "P0001");
+  await callAs(ann, "delete_card", [card]);
+  assert.match(String(await callAs(bob, "newest_cards", ["Data", "To do"])), /Forecast the returns/);
+});
+
+test("the page sends no SQL, and its token can send none", async () => {
+  assert.doesNotMatch(JSON.stringify([ann.sent, bob.sent]), /query/);
+  assert.equal(await callAs(ann, "public.user_id", []), "42883");
+  assert.equal(await post(ann, "/sql", { query: "select 1" }), "status 404");
+  const direct = await fetch(`${environment.url}sql`, {
+    method: "POST",
+    headers: { authorization: `Bearer ${String(tokensOf(ann).at(-1))}`, "content-type": "application/json" },
+    body: JSON.stringify({ query: "select 1" }),
+  });
+  assert.equal(((await direct.json()) as CallAnswer).error?.code, "42501");
+});
+
+test("a token of the largest size passes nginx, for a call and for a socket", async () => {
+  await environment.run(...jwtRule(200, "board_user", "api"));
+  const padded = (length: number) => jwt("cleo", 600, { groups: "x".repeat(length) });
+  const token = padded(Math.floor(((TOKEN_BYTES_MAX - padded(0).length) * 3) / 4) - 1);
+  assert.ok(token.length > TOKEN_BYTES_MAX - 4);
+  assert.equal(await post(ann, "/call", { function: "my_name" }, token), "cleo");
+  const page = await sidePage(ann);
+  const reply = await page.evaluate(async (token) => {
+    const socket = new WebSocket(`wss://${location.host}/live`);
+    socket.addEventListener("open", () => socket.send(JSON.stringify({ type: "auth", token })));
+    const { data } = await new Promise<MessageEvent<string>>((resolve) => socket.addEventListener("message", resolve));
+    return data;
+  }, token);
+  await page.close();
+  assert.match(reply, /"type":"ready"/);
 });
 
 test("a card is added, moved and deleted, and its title stays text", async () => {
@@ -101,6 +131,7 @@ test(`a change shows on the other page within ${LATENCY_MS_MAX} ms`, async (cont
     const title = `Change ${change}.`;
     await writer.add(title);
     await reader.card(title).waitFor();
+    await writer.saved();
     const frame = (await reader.recording()).frames.find(({ titles }) => titles.includes(title));
     assert.ok(frame);
     latencies.push(frame.atMs - (await writer.recording()).submittedAtMs);
@@ -153,7 +184,7 @@ test("a removed member's cards disappear", async () => {
   await bob.sees("Not for ann");
   assert.equal(await ann.page.locator("article").count(), 0);
   // The page would also hide the cards of a team that has gone, so check that the server has retracted them.
-  assert.match(ann.received.join(), /"diff":-1,"row":\["[^"]*","Add a dark theme"/);
+  assert.match(ann.received.join(), /"diff":-1,"row":\["[^"]*","Web","Add a dark theme"/);
   assert.doesNotMatch(ann.received.join(), /Not for ann|Forecast/);
-  assert.equal(await runAs(ann, "select count(*) from totals"), "0");
+  assert.equal(await callAs(ann, "team_totals", ["Web"]), "");
 });

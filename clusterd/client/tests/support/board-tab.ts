@@ -5,6 +5,8 @@ import { Tab, type launch } from "./tab";
 interface Frame {
   atMs: number;
   titles: string[];
+  /** For each title, the position of its stage. */
+  stages: number[];
   /** Whether the total of each stage is that of its cards. */
   isConsistent: boolean;
   hasAlert: boolean;
@@ -23,7 +25,8 @@ declare const recording: Recording;
 /** The example's page of one user. */
 export class BoardTab extends Tab {
   static async signIn(browser: Awaited<ReturnType<typeof launch>>, origins: Origins, user: string) {
-    const tab = new BoardTab(await browser.newPage(), origins.site, [origins.issuer, origins.database]);
+    const context = await browser.newContext({ ignoreHTTPSErrors: true });
+    const tab = new BoardTab(await context.newPage(), origins.site, [origins.issuer, origins.database]);
     await tab.page.addInitScript(record);
     await tab.page.goto(origins.site, { waitUntil: "commit" });
     await tab.click(user);
@@ -31,9 +34,15 @@ export class BoardTab extends Tab {
     return tab;
   }
 
-  async add(title: string) {
+  async add(title: string, points = 1) {
+    await this.page.getByLabel("Points").fill(String(points));
     await this.page.getByLabel("Title").fill(title);
     await this.page.keyboard.press("Enter");
+  }
+
+  /** Waits until each mutation of the page has been rejected, or its commit shows. */
+  async saved() {
+    await this.page.locator(".stages[aria-busy=false]").waitFor();
   }
 
   card(title: string) {
@@ -60,6 +69,9 @@ function record() {
     recording.frames.push({
       atMs: Date.now(),
       titles: Array.from(document.querySelectorAll("h3"), ({ textContent }) => textContent),
+      stages: [...document.querySelectorAll("section")].flatMap((stage, at) =>
+        Array.from(stage.querySelectorAll("h3"), () => at),
+      ),
       isConsistent,
       hasAlert: document.querySelector("[role=alert]") !== null,
       isStale: document.querySelector("[role=status]") !== null,

@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pipeline } from "node:stream";
 import pg from "pg";
+import { startRelay } from "./relay";
 import { until } from "./until";
 
 export const BINARY = process.env.CLUSTERD ?? join(import.meta.dirname, "../../../../target/debug/clusterd");
@@ -32,6 +33,7 @@ export class Node {
   /** Of the superuser, once a test has set one. */
   password?: string;
   private process?: ChildProcess;
+  private restart?: () => Promise<void>;
 
   constructor(
     readonly sqlPort: number,
@@ -44,6 +46,7 @@ export class Node {
   }
 
   async start(folder: string, flags: string[]) {
+    this.restart = () => this.start(folder, flags);
     const own = [
       `--data-dir=${join(folder, String(this.sqlPort))}`,
       // A scenario needs a view that runs out of memory.
@@ -68,6 +71,15 @@ export class Node {
 
   signal(signal: NodeJS.Signals) {
     this.process?.kill(signal);
+  }
+
+  /** Kills the node, and returns the function that starts it again. */
+  async kill() {
+    const { process, restart } = this;
+    if (!process || !restart) throw new Error("the node has not been started");
+    process.kill("SIGKILL");
+    await once(process, "exit");
+    return restart;
   }
 
   async connect(): Promise<pg.Client> {
@@ -103,19 +115,18 @@ export class Environment {
   readonly folder = mkdtempSync(join(tmpdir(), "clusterd-test-"));
   private readonly servers: Server[] = [];
   private readonly clients = new Set<Socket>();
+  private readonly relayStops: (() => void)[] = [];
   private turn = 0;
 
-  async start(size = 3, otherFlags: string[] = []) {
+  async start(size = 3, otherFlags: string[] = [], roundTripMs = 0) {
     process.once("exit", () => this.stop());
     while (this.nodes.length < size) this.nodes.push(new Node(await freePort(), await freePort()));
     const [token = ""] = execFileSync(BINARY, ["token", "new"], { encoding: "utf8", stdio: "pipe" }).split("\n");
-    const flags = [
-      `--join=${this.nodes.map((node) => node.address).join()}`,
-      `--bootstrap-expect=${size}`,
-      `--join-token=${token}`,
-      ...otherFlags,
-    ];
-    await Promise.all(this.nodes.map((node) => node.start(this.folder, flags)));
+    const addresses = await Promise.all(this.nodes.map((node) => this.meshAddress(node, roundTripMs)));
+    const flags = [`--join=${addresses.join()}`, `--bootstrap-expect=${size}`, `--join-token=${token}`, ...otherFlags];
+    await Promise.all(
+      this.nodes.map((node, at) => node.start(this.folder, [...flags, `--advertise-addr=${String(addresses[at])}`])),
+    );
 
     const port = await freePort();
     const balancer = createServer({ noDelay: true }, (client) => {
@@ -164,7 +175,16 @@ export class Environment {
   stop() {
     for (const node of this.nodes) node.signal("SIGKILL");
     for (const server of this.servers) server.close();
+    for (const stopRelay of this.relayStops) stopRelay();
     rmSync(this.folder, { recursive: true, force: true, maxRetries: 5 });
+  }
+
+  /** The address at which the other nodes reach a node. */
+  private async meshAddress(node: Node, roundTripMs: number) {
+    if (roundTripMs === 0) return node.address;
+    const port = await freePort();
+    this.relayStops.push(await startRelay(port, node.sqlPort, roundTripMs / 2));
+    return `${HOST}:${port}`;
   }
 
   private async nextBackend(attempts: number): Promise<ReturnType<typeof connect>> {

@@ -3,7 +3,8 @@ import { delimiter, join } from "node:path";
 import { chromium, type Browser, type Locator, type Page, type WebSocket } from "playwright-core";
 import { DEADLINE_MS, until } from "./until";
 
-export function launch(): Promise<Browser> {
+/** The browser resolves no name, except that `hostName` is loopback. */
+export function launch(hostName?: string): Promise<Browser> {
   const executablePath = process.env.PATH?.split(delimiter)
     .map((folder) => join(folder, "chromium"))
     .find(existsSync);
@@ -14,7 +15,7 @@ export function launch(): Promise<Browser> {
     "--disable-background-networking",
     "--disable-component-update",
     "--disable-sync",
-    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    `--host-resolver-rules=${hostName ? `MAP ${hostName} 127.0.0.1, ` : ""}MAP * ~NOTFOUND, EXCLUDE 127.0.0.1`,
   ];
   return chromium.launch({ executablePath, args });
 }
