@@ -1,8 +1,9 @@
 // An optimistic update must lie over rows that lack its mutation's commit, and must go when the rows have it. Otherwise
 // the page would show the change twice, or not at all. But a progress message does not tell which commits it includes:
 //
-//   queued          sent                answered                sync answered
-//   ──── lacks it ───┼──── may have it ────┼──── may have it ────────┼──── has it ────
+//   until the mutation is sent             progress lacks the commit
+//   until the sync after its answer ends   progress may include it
+//   from then on, on the same socket       progress includes it
 //
 // So the client passes over the progress messages in between. The first one after that replaces the update by the
 // server's rows in one step. Mutations are sent one at a time, which also keeps their order.

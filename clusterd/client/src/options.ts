@@ -1,5 +1,8 @@
 export interface Options {
-  /** The address of GET /live, such as `wss://db.example.com/live`. In a page it may be relative. /call is beside it. */
+  /**
+   * The address of GET /live, such as `wss://db.example.com/live`. In a page it may be relative. Calls go to the same
+   * address with `call` as the last segment of its path.
+   */
   url: string;
   /** A JWT or an access token. A function is called for each connection and call, and again before a JWT expires. */
   token?: string | (() => string | Promise<string>);

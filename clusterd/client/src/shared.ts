@@ -1,4 +1,4 @@
-// Subscriptions that all equal hooks of a client share.
+// The stores behind the hooks. All equal hooks of a client share one subscription.
 import type { Subscription } from "./client.js";
 import { cached, LOADING, type Result } from "./result.js";
 
@@ -9,7 +9,7 @@ interface Shared {
 
 const sharedByClient = new WeakMap<object, Map<string, Shared>>();
 
-/** A store for `useSyncExternalStore`. It subscribes only when React does, which may discard a render without cleanup. */
+/** Subscribes only when React does, because React may discard a render without any cleanup. */
 export function sharedStore<R>(client: object, key: string, open: () => Subscription<R>) {
   const all = cached(sharedByClient, client, () => new Map<string, Shared>());
   return {

@@ -30,16 +30,16 @@ scenario("a view typed into the editor shows a commit through another node withi
 
 scenario("live rows have the order of a column that is not shown", async (tab) => {
   await environment.run(
-    "CREATE TABLE scores (title text, points int)",
-    "INSERT INTO scores VALUES ('a', 1), ('b', 3), ('c', 2)",
+    "CREATE TABLE talks (title text, points int)",
+    "INSERT INTO talks VALUES ('a', 1), ('b', 3), ('c', 2)",
   );
   const rows = tab.region("Rows").locator("tbody");
   await tab.open("live");
-  await tab.submit("SELECT title FROM scores ORDER BY points DESC");
+  await tab.submit("SELECT title FROM talks ORDER BY points DESC");
   await tab.sees(/^ ?b c a$/, rows);
-  await environment.run("UPDATE scores SET points = 9 WHERE title = 'a'");
+  await environment.run("UPDATE talks SET points = 9 WHERE title = 'a'");
   await tab.sees(/^ ?a b c$/, rows);
-  await environment.run("DELETE FROM scores WHERE title = 'b'");
+  await environment.run("DELETE FROM talks WHERE title = 'b'");
   await tab.sees(/^ ?a − b c$/, rows);
 });
 
