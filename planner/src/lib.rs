@@ -16,6 +16,7 @@
 #![forbid(unsafe_code)]
 
 pub mod builtin;
+pub mod callable;
 pub mod explain_hir;
 pub mod func;
 pub mod hir;

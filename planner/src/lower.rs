@@ -143,6 +143,8 @@ struct Lower {
     /// Whether a relation is being lowered, rather than a scalar over one row in the session. A
     /// relation may be evaluated in any order.
     of_relation: bool,
+    /// Whether the plan at hand is below a barrier.
+    is_protected: bool,
     /// Recursive ones whose step is being lowered.
     working: BTreeMap<u64, recursive::WorkingTable>,
 }
@@ -328,7 +330,10 @@ impl Lower {
             }
             // The outer keys stay outside, because computing them may fail.
             Hir::Barrier { input } => {
-                let Lowered { mir, types } = self.relation(*input, &Outer::unit())?;
+                let outside = std::mem::replace(&mut self.is_protected, true);
+                let lowered = self.relation(*input, &Outer::unit());
+                self.is_protected = outside;
+                let Lowered { mir, types } = lowered?;
                 Ok(for_each_key(
                     outer,
                     Mir::Barrier {

@@ -983,6 +983,17 @@ pub(crate) fn ordered_relation(
     as_source(concrete_outputs(qcx, planned)?)
 }
 
+/// The same in the order in which its routines return their rows.
+pub(crate) fn relation_in_order(
+    qcx: &QueryContext<'_>,
+    query: &Query,
+) -> Result<(Hir, Scope), SqlError> {
+    as_source(concrete_outputs(
+        qcx,
+        plan_query(qcx, query, Env::root(), true)?,
+    )?)
+}
+
 /// The source of an INSERT: columns of literals may still be of unknown type. The rows have further
 /// columns if these are needed for their order.
 pub fn source_relation(

@@ -7,6 +7,7 @@ pub mod events;
 mod habits;
 mod introspection;
 pub mod live;
+mod pages;
 pub mod ports;
 pub mod proxies;
 mod shell;

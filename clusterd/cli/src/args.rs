@@ -6,7 +6,7 @@ use crate::commands::{
 use crate::restore::RestoreArgs;
 use clap::{Args, Parser, Subcommand};
 use config::StartArgs;
-use shell::SqlArgs;
+use shell::{SqlArgs, TypesArgs};
 use std::path::PathBuf;
 
 /// clusterd: a streaming SQL database in one binary.
@@ -30,6 +30,8 @@ pub enum CliCommand {
     Start(StartArgs),
     /// Run SQL in an interactive shell, or from a script.
     Sql(SqlArgs),
+    /// Print TypeScript types for the functions that an application calls by name.
+    Types(TypesArgs),
     /// Start several nodes on this machine, with sample data.
     Demo(DemoArgs),
     /// Create tokens for nodes that form or join an environment.

@@ -41,6 +41,10 @@ pub fn run() -> ExitCode {
     let done = match cli.command {
         None => start(cli.start),
         Some(CliCommand::Start(args)) => start(args),
+        Some(CliCommand::Types(args)) => match commands::runtime() {
+            Ok(runtime) => return shell::print_types(args, runtime),
+            Err(error) => Err(error),
+        },
         Some(CliCommand::Sql(args)) => match commands::runtime() {
             Ok(runtime) => return shell::run(args, runtime),
             Err(error) => Err(error),

@@ -7,6 +7,7 @@ use host::BoxFuture;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper::header::CACHE_CONTROL;
 use hyper::header::{ACCEPT, HOST, USER_AGENT};
 use hyper::http::request::Builder;
 use hyper::{Method, Request, Response, StatusCode, Uri};
@@ -16,6 +17,7 @@ use rustls::{ClientConfig, RootCertStore};
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -44,7 +46,10 @@ pub enum HttpError {
 
 /// Fetches a small document whose origin matters, such as the keys of a token issuer. So the server
 /// needs a certificate that the system trusts, unless it is on this machine.
-pub fn get<'a>(url: &'a str, guard: &'a AddressFilter) -> BoxFuture<'a, Result<Bytes, HttpError>> {
+pub fn get<'a>(
+    url: &'a str,
+    guard: &'a AddressFilter,
+) -> BoxFuture<'a, Result<Document, HttpError>> {
     Box::pin(async move {
         let url = HttpUrl::parse(url)?;
         let addresses = url.addresses(guard).await?;
@@ -61,8 +66,30 @@ pub fn get<'a>(url: &'a str, guard: &'a AddressFilter) -> BoxFuture<'a, Result<B
         if response.status() != StatusCode::OK {
             return Err(HttpError::Status(response.status()));
         }
-        connection.read_body(response).await
+        let directives = response.headers().get_all(CACHE_CONTROL).iter();
+        let max_age = directives
+            .filter_map(|value| value.to_str().ok())
+            .flat_map(|value| value.split(','))
+            .find_map(|directive| {
+                directive
+                    .trim()
+                    .to_ascii_lowercase()
+                    .strip_prefix("max-age=")?
+                    .parse()
+                    .ok()
+            });
+        Ok(Document {
+            max_age: max_age.map(Duration::from_secs),
+            body: connection.read_body(response).await?,
+        })
     })
+}
+
+/// The answer to a GET.
+pub struct Document {
+    pub body: Bytes,
+    /// For how long the server allows it to be cached.
+    pub max_age: Option<Duration>,
 }
 
 /// A URL with the scheme `http` or `https`, and without a user. It may contain a secret.

@@ -41,7 +41,7 @@ pub(super) async fn put_external(
             .values()
             .any(|rule| key_secret(rule) == Some(external.id))
         {
-            check_key_secret(&external.name, &value)?;
+            check_key_secret(&external.name, &value, catalog.level)?;
         }
         has_key(attempt.adapter).await?;
         let keys = attempt.adapter.keys().ok_or_else(no_key)?;
@@ -64,7 +64,9 @@ pub(super) fn check_rule_key(adapter: &Adapter, catalog: &Catalog, rule: &LoginR
     };
     let sealed = adapter.keys().zip(secret.as_secret());
     let value = sealed.and_then(|(keys, sealed)| keys.open(&secret.purpose(), sealed).ok());
-    value.map_or(Ok(()), |value| check_key_secret(&secret.name, &value))
+    value.map_or(Ok(()), |value| {
+        check_key_secret(&secret.name, &value, catalog.level)
+    })
 }
 
 fn key_secret(rule: &LoginRule) -> Option<GlobalId> {

@@ -73,6 +73,15 @@ pub(super) fn role_ops(
     }
     if let Some(LoginChange::Rule(_, Some(rule))) = &plan.login {
         check_rule_key(attempt.adapter, catalog, rule)?;
+        if rule.jwt().is_some() && attempt.adapter.trusts_clients(catalog) {
+            let mut warning = repr::Notice::warning(
+                repr::SqlState::WARNING,
+                "clients without a token can log in as a superuser, also through a proxy that sends no forwarding headers",
+            );
+            warning.hint =
+                Some("Give the superuser a password before the HTTP port is exposed.".to_owned());
+            attempt.messages.notice(warning);
+        }
     }
     match &plan.login {
         Some(LoginChange::Rule(number, rule)) => ops.push(CatalogOp::SetLoginRule {

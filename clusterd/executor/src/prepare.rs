@@ -67,9 +67,18 @@ pub struct Preparer<'a> {
     attempt: &'a Attempt<'a>,
     /// Whether expressions over settings and `now()` become parameters.
     lifts_values: bool,
+    /// Arrangements that hold errors. [`Sources::AfterWrites`] leaves them out.
+    failed: Option<&'a BTreeSet<GlobalId>>,
 }
 
-impl Preparer<'_> {
+impl<'a> Preparer<'a> {
+    pub(crate) fn without(self, failed: &'a BTreeSet<GlobalId>) -> Preparer<'a> {
+        Preparer {
+            failed: Some(failed),
+            ..self
+        }
+    }
+
     /// Plans and compiles one statement against the transaction's catalog. Also returns whether the
     /// plan is volatile and must not be reused.
     pub fn plan(
@@ -210,13 +219,8 @@ impl Preparer<'_> {
     /// As [`Preparer::limited`], with the reservation of the session's memory that the result takes.
     fn measured<T>(self, work: impl FnOnce() -> T) -> Result<(T, Option<Reservation>)> {
         let interrupt: Arc<CancelHandle> = Arc::clone(self.attempt.cancel);
-        plan::budget::within(interrupt, work).map_err(|error| {
-            if self.attempt.cancel.is_stopping() {
-                SqlError::shutdown()
-            } else {
-                error
-            }
-        })
+        plan::budget::within(interrupt, work)
+            .map_err(|error| self.attempt.cancel.check_stopped().err().unwrap_or(error))
     }
 
     fn options(self, sources: Sources) -> CompileOptions {
@@ -227,7 +231,8 @@ impl Preparer<'_> {
         // Descriptions of views are shared, and must not see a transaction's own DDL.
         let has_ddl = !self.attempt.txn.catalog_changes().ops().is_empty();
         CompileOptions {
-            view_matching: (!has_ddl).then(|| self.attempt.context.view_matching()),
+            view_matching: (!has_ddl && self.failed.is_none())
+                .then(|| self.attempt.context.view_matching()),
             execution,
             inline_materialized,
             transient: self.attempt.adapter.transient_id(),
@@ -253,7 +258,10 @@ impl Preparer<'_> {
                 .copied()
                 .filter(|of| self.is_written(*of, point))
                 .collect(),
-            exports: outdated.iter().map(|item| item.id).collect(),
+            exports: (outdated.iter().map(|item| item.id))
+                .chain(self.failed.into_iter().flatten().copied())
+                .collect(),
+            failed: self.failed.cloned().unwrap_or_default(),
         }
     }
 
@@ -387,6 +395,7 @@ pub fn preparer<'a>(attempt: &'a Attempt<'_>) -> Preparer<'a> {
     Preparer {
         attempt,
         lifts_values: true,
+        failed: None,
     }
 }
 

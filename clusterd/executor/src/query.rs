@@ -8,10 +8,12 @@ mod arranged;
 mod calls;
 pub(crate) mod coarse;
 mod cursor;
+pub(crate) mod failed_views;
 mod index_reads;
 mod indexes;
 mod locked;
 mod lookup;
+pub(crate) mod missing_index;
 pub mod past;
 pub mod paths;
 mod plan_read;
@@ -159,7 +161,15 @@ pub async fn select(
     let is_plain = select.effects.is_empty() && select.as_of.is_none();
     let coarse =
         is_plain.then(|| CoarseQuery::begin(attempt.txn, &select.exec, Some(statement), point));
-    let rows = select_set(attempt, select, params, point, "SELECT").await?;
+    let rows = match select_set(attempt, select, params, point, "SELECT").await {
+        Err(Failure::Sql(error)) if is_plain => {
+            Box::pin(failed_views::select_around(
+                attempt, statement, select, params, point, error,
+            ))
+            .await?
+        }
+        rows => rows?,
+    };
     if let Some(coarse) = coarse.flatten() {
         let finishing = finishing(attempt.context, select, params, point.ts)?;
         let finishing = finishing.as_ref().unwrap_or(&select.exec.finishing);

@@ -13,6 +13,7 @@ mod query;
 mod resume;
 mod shared_plan;
 mod small_delta;
+mod sorted;
 mod stages;
 mod subscriber;
 
@@ -38,6 +39,7 @@ use session::adapter::subscriptions::Digest;
 use session::statement::params::Params;
 use session::statement::subscription::Subscription;
 use session::statement::values::{StatementValues, with_values};
+use session::subject::Resource;
 use session::transaction::failure::Failure;
 use session::{Attempt, rights};
 use shared_plan::SharedPlan;
@@ -149,6 +151,10 @@ pub async fn subscribe(
         execution: attempt.context.execution(),
         interval,
         named: definition.named.clone(),
+        _permit: attempt
+            .subject()
+            .map(|of| of.permit(Resource::Subscription))
+            .transpose()?,
     };
     let beginning = begin(
         attempt,

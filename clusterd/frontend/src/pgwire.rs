@@ -127,7 +127,16 @@ pub fn serve(arrival: IncomingClient, stream: TcpStream) -> BoxFuture<'static, (
             place,
         }) = entered
         {
-            connection.run(parameters).await;
+            let (cancel, subject) = (
+                Arc::clone(connection.session.cancel()),
+                connection.session.subject().cloned(),
+            );
+            let served = std::pin::pin!(connection.run(parameters));
+            tokio::select! {
+                biased;
+                () = session::subject::paced(subject, served) => {}
+                () = cancel.overdue() => {}
+            }
             drop(place);
         }
     });

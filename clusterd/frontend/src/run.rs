@@ -126,6 +126,7 @@ async fn run_untimed(
         session.messages_mut().notice(repr::Notice::plain(advice));
     }
     start_clock(session);
+    session.attempt().begin_timed_statement();
     session.attempt().calls_mut().set_runner(&nested::Runner);
     let result = if prepared.calls != RoutineCalls::None || matches!(statement, Statement::Do(_)) {
         Box::pin(calling::run(session, &prepared, params)).await
@@ -150,6 +151,7 @@ async fn run_untimed(
         Ok(Output::CopyIn(_)) => {}
         Ok(_) => locks::settle(&mut session.attempt()),
     }
+    session.attempt().end_timed_statement();
     result
 }
 

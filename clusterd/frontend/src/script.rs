@@ -1,5 +1,7 @@
 //! Statements that arrive as text: the simple query protocol and HTTP.
 
+pub mod call;
+mod idempotency;
 mod result_memory;
 pub(crate) mod sequence;
 
@@ -201,6 +203,17 @@ pub fn run_repeated<'a>(
 
 async fn run_bound(session: &mut Session, text: &str, params: &[Option<Bytes>]) -> Result<Output> {
     session.request_mut().begin();
+    let output = run_in_request(session, text, params).await?;
+    finish_pipeline(session).await?;
+    Ok(output)
+}
+
+/// Runs a statement and gathers its rows. An implicit transaction stays open.
+async fn run_in_request(
+    session: &mut Session,
+    text: &str,
+    params: &[Option<Bytes>],
+) -> Result<Output> {
     session.set_active(text);
     prepare::named::prepare(&mut session.attempt(), String::new(), text, &[]).await?;
     if streams_result(&session.statements().get("")?.source.statement) {
@@ -210,7 +223,6 @@ async fn run_bound(session: &mut Session, text: &str, params: &[Option<Bytes>]) 
     let mut memory = ResultMemory::default();
     memory.gather(session, &mut output)?;
     memory.attach(std::slice::from_mut(&mut output));
-    finish_pipeline(session).await?;
     Ok(output)
 }
 

@@ -30,6 +30,7 @@ use crate::login::refused::RefusedLogins;
 use crate::login::token::Bearer;
 use crate::monitoring::{Monitor, reports};
 use crate::registry::Sessions;
+use crate::subject::Subjects;
 use crate::{activity, ended, registry, settings};
 use backup::Backups;
 use bytes::Bytes;
@@ -102,6 +103,12 @@ pub struct SessionStart {
     pub is_polling: bool,
     /// The session only runs subscriptions over HTTP.
     pub is_stream: bool,
+    /// The session serves one HTTP request, which counts towards its user's limit of requests.
+    pub is_request: bool,
+    /// The route refuses SQL text from users who are restricted to functions, so they may enter.
+    pub offers_calls: bool,
+    /// The HTTP request has forwarding headers, or names another host than this machine.
+    pub is_proxied: bool,
 }
 
 /// An account of this machine.
@@ -158,6 +165,7 @@ pub struct Adapter {
     policy: Policy,
     failures: Failures,
     issuers: Issuers,
+    subjects: Subjects,
     refused: RefusedLogins,
     own_commits: own_commits::OwnCommits,
     leases: Leases,
@@ -236,6 +244,7 @@ impl Adapter {
             ),
             policy: Policy::of(&config),
             issuers: Issuers::default(),
+            subjects: Subjects::default(),
             refused: RefusedLogins::default(),
             own_commits: own_commits::OwnCommits::default(),
             failures: Failures::new(Arc::clone(&host.clock)),
@@ -378,6 +387,10 @@ impl Adapter {
     }
 
     #[inline]
+    pub(crate) fn subjects(&self) -> &Subjects {
+        &self.subjects
+    }
+
     pub(crate) fn issuers(&self) -> &Issuers {
         &self.issuers
     }

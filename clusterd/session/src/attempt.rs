@@ -24,6 +24,7 @@ use crate::statement::compiled::CachedMfp;
 use crate::statement::control::ControlPlans;
 use crate::statement::cursor::Cursors;
 use crate::statement::prepared::Statements;
+use crate::subject::Subject;
 use crate::transaction::attempt::AttemptStart;
 use crate::transaction::claims::Claim;
 use crate::transaction::reads::{ReadScope, UncheckedRead};
@@ -176,6 +177,34 @@ impl Attempt<'_> {
     pub fn end_block(&mut self, committed: bool) {
         self.leave_block(committed);
         self.release_locks();
+        self.parts.timer.end();
+    }
+
+    /// Called before a client's statement.
+    pub fn begin_timed_statement(&mut self) {
+        self.parts
+            .timer
+            .begin_statement(self.adapter.host(), self.cancel, &self.context.settings);
+    }
+
+    /// Called after each statement, also of a routine, because it may have written or set a timeout.
+    pub fn end_timed_statement(&mut self) {
+        if self.txn.status().is_single() {
+            return self.parts.timer.end();
+        }
+        let has_written = self.txn.has_effects()
+            || self.parts.held_locks.count() > 0
+            || self.parts.durable_locks.asked_in_transaction();
+        self.parts.timer.follow(
+            self.adapter.host(),
+            self.cancel,
+            &self.context.settings,
+            has_written,
+        );
+    }
+
+    pub fn subject(&self) -> Option<&Arc<Subject>> {
+        self.parts.subject.as_ref()
     }
 
     /// As [`Attempt::end_block`], but the session keeps its locks.

@@ -37,8 +37,10 @@ pub mod secrecy;
 pub mod settings;
 pub mod socket;
 pub mod statement;
+pub mod subject;
 pub mod task;
 pub mod transaction;
+mod transaction_timer;
 pub mod weak_map;
 
 use crate::adapter::{Adapter, SessionStart};
@@ -76,7 +78,9 @@ use statement::portal::{Portals, close_portals};
 use statement::prepared::Statements;
 use std::sync::Arc;
 use std::time::Duration;
+use subject::{Resource, SubjectPermit};
 use transaction::{Transaction, TransactionBlock};
+use transaction_timer::TransactionTimer;
 
 /// The state of one client's session.
 pub struct Session {
@@ -119,6 +123,10 @@ struct SessionParts {
     /// The memory of settings, prepared statements and portals.
     kept: Arc<MemoryAccount>,
     temp_space: Arc<TempSpace>,
+    timer: TransactionTimer,
+    /// The user whose limits apply, after a login by JWT.
+    subject: Option<Arc<subject::Subject>>,
+    _permit: Option<SubjectPermit>,
 }
 
 impl Session {
@@ -147,9 +155,22 @@ impl Session {
             return Err(error.with_hint("Connect to a core node."));
         }
         if is_client && !start.is_polling {
-            login::check_may_enter(&adapter, &start.user, &details)
+            login::check_may_enter(&adapter, &login, &start.user, &details)
                 .map_err(|error| login.refusal(error))?;
         }
+        let subject = login.subject().cloned();
+        if !start.offers_calls
+            && subject
+                .as_ref()
+                .is_some_and(|of| of.options().function_schemas.is_some())
+        {
+            return Err(login::jwt::only_functions().into_fatal());
+        }
+        let counted = subject.as_ref().filter(|_| !start.is_request);
+        let permit = counted
+            .map(|of| of.permit(Resource::Session))
+            .transpose()
+            .map_err(SqlError::into_fatal)?;
         let database = login::database_of(&catalog, &start).to_owned();
         if catalog.database_by_name(&database).is_none() {
             let names: Vec<_> = catalog
@@ -189,11 +210,7 @@ impl Session {
         if adapter.config().no_view_matching {
             settings.set_base("clusterd.view_matching", "off")?;
         }
-        let claims = if let login::Proof::Jwt(proof) = &login.proof {
-            Some(&proof.claims)
-        } else {
-            None
-        };
+        let claims = login.jwt().map(|proof| &proof.claims);
         if claims.is_some() {
             settings.set_jwt_limits();
         }
@@ -257,7 +274,10 @@ impl Session {
         }
         settings.set_notification_hub(Arc::clone(adapter.notification_hub()), key.number);
         settings.node_started_at = adapter.started_at();
-        let memory = adapter.memory().part();
+        let memory = subject.as_ref().map_or_else(
+            || adapter.memory().part(),
+            |of| of.memory_for(settings.memory_bytes_max()),
+        );
         let kept = MemoryAccount::new(&memory);
         settings.charge_to(Arc::clone(&kept));
         cancel.attach(Arc::clone(&memory), start.socket);
@@ -294,6 +314,9 @@ impl Session {
             last_block: None,
             kept,
             temp_space: TempSpace::new(adapter.temp_dir()),
+            timer: TransactionTimer::default(),
+            subject,
+            _permit: permit,
         };
         let mut session = Session {
             adapter,
@@ -315,6 +338,10 @@ impl Session {
     /// Ends the session and rolls back its open transaction.
     pub async fn close(self) {
         drop(self);
+    }
+
+    pub fn subject(&self) -> Option<&Arc<subject::Subject>> {
+        self.parts.subject.as_ref()
     }
 
     pub fn key(&self) -> &SessionKey {

@@ -18,6 +18,7 @@ pub mod ticket;
 pub mod token;
 
 use crate::adapter::{Adapter, SessionStart};
+use crate::subject::Subject;
 use catalog::access::{RoleDetails, Verifier};
 use catalog::logins::{Method, TokenHash};
 use catalog::{Catalog, Role};
@@ -108,6 +109,19 @@ impl Login {
         Ok(role)
     }
 
+    /// The user whose limits apply, after a login by JWT.
+    pub fn subject(&self) -> Option<&Arc<Subject>> {
+        self.jwt().map(|proof| &proof.subject)
+    }
+
+    pub(crate) fn jwt(&self) -> Option<&jwt::JwtProof> {
+        if let Proof::Jwt(proof) = &self.proof {
+            Some(proof)
+        } else {
+            None
+        }
+    }
+
     /// Refuses the client, unless that could be wrong.
     pub fn refusal(&self, error: SqlError) -> SqlError {
         self.doubt.clone().unwrap_or(error)
@@ -127,6 +141,11 @@ impl Adapter {
             }
             Err(error) => Err(error),
         }
+    }
+
+    /// Whether a client can log in as any role without credentials.
+    pub fn trusts_clients(&self, catalog: &Catalog) -> bool {
+        self.policy().trusts(catalog, None)
     }
 
     /// Whether the client still has to show a password.
@@ -179,13 +198,7 @@ impl Adapter {
             return Ok(None);
         }
         let mut login = self.login().await?;
-        let expects_jwt = start.needs_token
-            || login
-                .catalog
-                .logins
-                .rules
-                .values()
-                .any(|rule| rule.jwt().is_some());
+        let expects_jwt = start.needs_token || login.catalog.logins.has_jwt_rule();
         if start
             .token
             .take_if(|token| matches!(token, Bearer::Jwt(_)) && !expects_jwt)
@@ -224,8 +237,30 @@ impl Adapter {
         if start.password.is_none() && start.token.is_none() {
             start.user = user.unwrap_or_else(|| "clusterd".to_owned());
         }
-        start.database = database;
+        let of_rule = || {
+            let options = &login
+                .jwt()
+                .filter(|proof| proof.options.function_schemas.is_some())?
+                .options;
+            let mut rules = login.catalog.logins.rules.values();
+            let id = rules.find(|rule| rule.jwt() == Some(options))?.database?;
+            Some(login.catalog.databases.get(&id)?.name.clone())
+        };
+        start.database = database.or_else(of_rule);
         set_default_database(&login.catalog, start);
+        // The token was verified before its database was known.
+        let is_of_other_database = |proof: &jwt::JwtProof| {
+            let mut rules = login.catalog.logins.rules.values();
+            let database = rules
+                .find(|rule| rule.jwt() == Some(&proof.options))
+                .and_then(|rule| login.catalog.databases.get(&rule.database?));
+            database.is_some_and(|of| Some(&of.name) != start.database.as_ref())
+        };
+        if login.jwt().is_some_and(is_of_other_database)
+            && let Some(Bearer::Jwt(text)) = start.token.clone()
+        {
+            self.check_jwt(&mut login, start, &text.0).await?;
+        }
         self.admit_to(&mut login, start).await?;
         Ok(login)
     }
@@ -433,11 +468,12 @@ pub async fn follow_roles(adapter: Arc<Adapter>) {
     let mut stopping = adapter.stopping().clone();
     let mut seen = Arc::clone(storage.view().catalog());
     loop {
-        let takes_jwts = seen.logins.rules.values().any(|rule| rule.jwt().is_some())
+        let takes_jwts = seen.logins.has_jwt_rule()
             && !storage.view().members().is_pool_node(adapter.env().node());
         if takes_jwts {
             adapter.issuers().maintain(&adapter, &seen);
             adapter.sessions().end_expired(adapter.env().wall_us());
+            adapter.subjects().forget_idle();
         }
         tokio::select! {
             biased;
@@ -461,8 +497,18 @@ pub(crate) fn has_same_logins(one: &Catalog, other: &Catalog) -> bool {
 }
 
 /// Refuses roles that may not log in, or have too many sessions.
-pub(crate) fn check_may_enter(adapter: &Adapter, user: &str, details: &RoleDetails) -> Result<()> {
-    check_may_log_in(user, details)?;
+pub(crate) fn check_may_enter(
+    adapter: &Adapter,
+    login: &Login,
+    user: &str,
+    details: &RoleDetails,
+) -> Result<()> {
+    if !login
+        .jwt()
+        .is_some_and(|proof| proof.options.allows_nologin)
+    {
+        check_may_log_in(user, details)?;
+    }
     if let Some(most) = details.sessions_max {
         let known = adapter.sessions().known();
         if known

@@ -5,6 +5,7 @@ use crate::adapter::SessionStart;
 use crate::login::Proof;
 use crate::login::jwt::JwtProof;
 use crate::socket::{ClientSocket, Presence};
+use crate::subject::cpu::wait_for_turn;
 use catalog::Catalog;
 use catalog::access::Verifier;
 use futures::task::AtomicWaker;
@@ -33,6 +34,7 @@ const SLOT_MASK: u32 = 0x3ff;
 /// A statement that computes for so long without waiting lets another thread take over the other
 /// tasks, and looks whether its client is still there. It does so again at this interval.
 const COMPUTES_LONG: Duration = Duration::from_millis(20);
+const STOP_WITHIN: Duration = Duration::from_secs(2);
 
 /// The slot (0 to 1,023) in the pids of a node's sessions.
 pub fn slot_of_node(node: NodeId) -> u32 {
@@ -87,8 +89,8 @@ pub struct CancelHandle {
     /// The client has disconnected: the running statement and all later ones are cancelled.
     hung_up: AtomicBool,
     stopping: AtomicBool,
-    /// The session stops because its JWT is no longer valid.
-    is_expired: AtomicBool,
+    /// Why the session stops, unless the server shuts down.
+    stop_reason: OnceLock<Interrupt>,
     committing: AtomicU32,
     /// The number of running calls of routines.
     calls: AtomicU32,
@@ -119,6 +121,8 @@ pub enum Interrupt {
     Shutdown,
     /// The session's JWT is no longer valid.
     Expired,
+    /// The transaction has lasted too long.
+    TransactionTimeout,
 }
 
 impl From<Interrupt> for SqlError {
@@ -129,6 +133,10 @@ impl From<Interrupt> for SqlError {
             Interrupt::Expired => SqlError::fatal(
                 SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
                 "terminating connection because its token has expired or is no longer accepted",
+            ),
+            Interrupt::TransactionTimeout => SqlError::fatal(
+                SqlState::TRANSACTION_TIMEOUT,
+                "terminating connection due to transaction timeout",
             ),
         }
     }
@@ -142,7 +150,7 @@ impl CancelHandle {
             cancelled: AtomicBool::new(false),
             hung_up: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
-            is_expired: AtomicBool::new(false),
+            stop_reason: OnceLock::new(),
             committing: AtomicU32::new(0),
             calls: AtomicU32::new(0),
             times: Mutex::default(),
@@ -183,7 +191,19 @@ impl CancelHandle {
     #[cold]
     fn computes_long(&self) {
         // A thread that has handed its tasks over gets them back only if no other has taken them.
-        host::block_in_place(std::thread::yield_now);
+        host::block_in_place(|| {
+            std::thread::yield_now();
+            let is_late = || {
+                self.times
+                    .lock()
+                    .deadline
+                    .is_some_and(|at| self.clock.now() >= at)
+            };
+            wait_for_turn(|| {
+                self.is_committing() || self.is_cancelled() || self.is_stopping() || is_late()
+            });
+        });
+        self.times.lock().long_at = Some(self.clock.now() + COMPUTES_LONG);
         let Some((_, Some(socket))) = self.attached.get() else {
             return;
         };
@@ -222,18 +242,17 @@ impl CancelHandle {
         self.waiter.wake();
     }
 
-    fn expire(&self) {
-        self.is_expired.store(true, Ordering::Release);
+    pub(crate) fn stop_for(&self, reason: Interrupt) {
+        self.stop_reason.get_or_init(|| reason);
         self.stop();
     }
 
     /// Why the session is stopping.
     pub fn stop_reason(&self) -> Interrupt {
-        if self.is_expired.load(Ordering::Acquire) {
-            Interrupt::Expired
-        } else {
-            Interrupt::Shutdown
-        }
+        self.stop_reason
+            .get()
+            .copied()
+            .unwrap_or(Interrupt::Shutdown)
     }
 
     /// Fails if the session has to end.
@@ -304,6 +323,18 @@ impl CancelHandle {
     /// Resolves when the server shuts down.
     pub async fn stopped(&self) {
         self.wait_for(|| self.is_stopping().then_some(())).await;
+    }
+
+    /// Resolves when the session has outlasted its token or its transaction's timeout by [`STOP_WITHIN`].
+    /// Its task then waits for a client that does not read, and would keep its locks for ever.
+    pub async fn overdue(&self) {
+        self.wait_for(|| self.stop_reason.get()).await;
+        loop {
+            self.clock.sleep(STOP_WITHIN).await;
+            if !self.is_committing() {
+                return;
+            }
+        }
     }
 
     pub fn is_stopping(&self) -> bool {
@@ -473,7 +504,10 @@ impl Entry {
             Proof::None => !catalog.access.needs_passwords(),
             Proof::Role => true,
             Proof::Node => return true,
-            Proof::Jwt(proof) => return details.can_login && proof.holds(catalog, role.id),
+            Proof::Jwt(proof) => {
+                return (details.can_login || proof.options.allows_nologin)
+                    && proof.holds(catalog, role.id);
+            }
             Proof::Token(hash) => catalog.logins.tokens.contains_key(hash),
         };
         details.can_login && is_proven && self.accepted.contains(&details.password)
@@ -645,7 +679,7 @@ impl Sessions {
             // The session may have logged in at a newer catalog version.
             if entry.entered_at <= catalog.version && !entry.is_valid(catalog) {
                 if entry.jwt().is_some() {
-                    entry.handle.expire();
+                    entry.handle.stop_for(Interrupt::Expired);
                 } else {
                     entry.handle.stop();
                 }
@@ -659,7 +693,7 @@ impl Sessions {
             .by_pid
             .values()
             .filter(|entry| entry.jwt().is_some_and(|proof| proof.expires_us <= now_us));
-        expired.for_each(|entry| entry.handle.expire());
+        expired.for_each(|entry| entry.handle.stop_for(Interrupt::Expired));
     }
 
     pub(crate) fn jwt(&self, key: &SessionKey) -> Option<JwtProof> {

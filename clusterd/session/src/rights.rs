@@ -51,7 +51,7 @@ impl Admission {
     }
 
     /// As [`Admission::check`], for the definitions that its views have now.
-    pub(crate) fn renew(&mut self, catalog: &Catalog) -> Result<()> {
+    pub fn renew(&mut self, catalog: &Catalog) -> Result<()> {
         self.needs = self.needs_in(catalog)?;
         Authorizer::of(catalog, &self.user)?.check_needs(&self.needs)?;
         self.check_policies(catalog)

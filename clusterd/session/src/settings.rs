@@ -371,6 +371,13 @@ static SETTINGS: &[SettingDef] = &[
         "Whether views answer queries that do not name them; always waits for a view, whatever the tables would cost."
     ),
     setting!(
+        "clusterd.write_transaction_timeout",
+        "0",
+        Kind::Millis,
+        false,
+        "Ends a session whose transaction lasts this long after its first write or lock."
+    ),
+    setting!(
         "current_object_missing_warnings",
         "on",
         Kind::Bool,
@@ -683,6 +690,13 @@ static SETTINGS: &[SettingDef] = &[
         "Read-only status of the current transaction."
     ),
     setting!(
+        "transaction_timeout",
+        "0",
+        Kind::Millis,
+        false,
+        "Ends a session whose transaction lasts this long."
+    ),
+    setting!(
         "transform_null_equals",
         "off",
         Kind::Words(&[("off", "off")]),
@@ -785,6 +799,8 @@ struct CachedSettings {
     statement_timeout: Option<Duration>,
     idle_in_transaction_timeout: Option<Duration>,
     idle_timeout: Option<Duration>,
+    transaction_timeout: Option<Duration>,
+    write_transaction_timeout: Option<Duration>,
     read_only_by_default: bool,
     stale_reads: StaleReads,
     read_committed: bool,
@@ -872,6 +888,8 @@ impl Settings {
             statement_timeout: self.millis("statement_timeout"),
             idle_in_transaction_timeout: self.millis("idle_in_transaction_session_timeout"),
             idle_timeout: self.millis("idle_session_timeout"),
+            transaction_timeout: self.millis("transaction_timeout"),
+            write_transaction_timeout: self.millis("clusterd.write_transaction_timeout"),
             read_only_by_default: self.known("default_transaction_read_only") == "on",
             stale_reads: self.derive_stale_reads(),
             read_committed: self.known("transaction_isolation") == READ_COMMITTED,
@@ -1237,6 +1255,14 @@ impl Settings {
     /// How long a session may idle outside of a transaction.
     pub fn idle_timeout(&self) -> Option<Duration> {
         self.hot.idle_timeout
+    }
+
+    pub fn transaction_timeout(&self) -> Option<Duration> {
+        self.hot.transaction_timeout
+    }
+
+    pub fn write_transaction_timeout(&self) -> Option<Duration> {
+        self.hot.write_transaction_timeout
     }
 
     /// Whether new transactions are read-only by default.

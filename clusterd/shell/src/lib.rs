@@ -33,6 +33,7 @@ mod shell;
 mod splitter;
 mod target;
 mod transfer;
+mod typescript;
 
 use clap::Args;
 use output::Format;
@@ -43,6 +44,40 @@ use std::process::ExitCode;
 // As in psql, -h is the host. Otherwise a script that was written for psql would succeed without running.
 #[command(disable_help_flag = true)]
 pub struct SqlArgs {
+    #[command(flatten)]
+    connection: ConnectionArgs,
+    /// Run this SQL or backslash command, and exit. May be repeated.
+    #[arg(short, long, value_name = "SQL", allow_hyphen_values = true)]
+    command: Vec<String>,
+    /// Run this script, and exit; - is standard input. May be repeated.
+    #[arg(short, long, conflicts_with = "command")]
+    file: Vec<PathBuf>,
+    /// How to print rows.
+    #[arg(long, default_value = "table")]
+    format: Format,
+    /// Print neither column names nor row counts.
+    #[arg(short = 't', long)]
+    no_header: bool,
+    /// Print help.
+    #[arg(long, action = clap::ArgAction::Help)]
+    help: Option<bool>,
+}
+
+#[derive(Clone, Debug, Args)]
+#[command(disable_help_flag = true)]
+pub struct TypesArgs {
+    #[command(flatten)]
+    connection: ConnectionArgs,
+    /// The schemas whose functions the application calls, in the order of FUNCTIONS IN.
+    #[arg(long, required = true, value_delimiter = ',', value_name = "NAME")]
+    schema: Vec<String>,
+    /// Print help.
+    #[arg(long, action = clap::ArgAction::Help)]
+    help: Option<bool>,
+}
+
+#[derive(Clone, Debug, Args)]
+struct ConnectionArgs {
     /// `postgres://user@host:port,host:port/database`. By default, the variables PGHOST, PGPORT, PGUSER
     /// and PGDATABASE count, or else `postgres://clusterd@127.0.0.1:6875/clusterd`.
     url: Option<String>,
@@ -64,26 +99,23 @@ pub struct SqlArgs {
     /// Verify the node's certificate with the authorities in this PEM file.
     #[arg(long, env = "CLUSTERD_TLS_CA", value_name = "FILE")]
     tls_ca: Option<PathBuf>,
-    /// Run this SQL or backslash command, and exit. May be repeated.
-    #[arg(short, long, value_name = "SQL", allow_hyphen_values = true)]
-    command: Vec<String>,
-    /// Run this script, and exit; - is standard input. May be repeated.
-    #[arg(short, long, conflicts_with = "command")]
-    file: Vec<PathBuf>,
-    /// How to print rows.
-    #[arg(long, default_value = "table")]
-    format: Format,
-    /// Print neither column names nor row counts.
-    #[arg(short = 't', long)]
-    no_header: bool,
-    /// Print help.
-    #[arg(long, action = clap::ArgAction::Help)]
-    help: Option<bool>,
 }
 
 /// Runs the shell. `runtime` needs a worker thread. Errors are printed to standard error.
 pub fn run(args: SqlArgs, runtime: tokio::runtime::Runtime) -> ExitCode {
-    let outcome = runtime.block_on(shell::run(args));
+    finish(runtime, shell::run(args))
+}
+
+/// Prints the TypeScript types of the functions of some schemas.
+pub fn print_types(args: TypesArgs, runtime: tokio::runtime::Runtime) -> ExitCode {
+    finish(runtime, typescript::print(args))
+}
+
+fn finish(
+    runtime: tokio::runtime::Runtime,
+    work: impl Future<Output = error::Result<()>>,
+) -> ExitCode {
+    let outcome = runtime.block_on(work);
     // The lookup of a host name may still block a thread.
     runtime.shutdown_background();
     match outcome {

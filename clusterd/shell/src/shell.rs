@@ -20,7 +20,7 @@ use std::path::Path;
 use std::time::Instant;
 
 pub async fn run(args: SqlArgs) -> Result<()> {
-    let target = Target::new(&args, &|name| std::env::var(name).ok())?;
+    let target = Target::new(&args.connection, &|name| std::env::var(name).ok())?;
     let is_interactive = args.command.is_empty() && args.file.is_empty() && stdin().is_terminal();
     // A missing file must be noticed before any other has run.
     let scripts = args.file.iter().map(|path| Script::open(path));
@@ -54,7 +54,7 @@ pub async fn run(args: SqlArgs) -> Result<()> {
 }
 
 /// Asks for the password if the node needs one, and there is a terminal to ask on.
-async fn log_in(mut target: Target, interrupts: &Interrupts) -> Result<Session> {
+pub async fn log_in(mut target: Target, interrupts: &Interrupts) -> Result<Session> {
     match Session::open(target.clone(), interrupts.clone()).await {
         Err(Error::NoPassword) if std::io::stderr().is_terminal() => {
             let prompt = format!("Password of {}: ", visible(&target.user, Visible::Line));

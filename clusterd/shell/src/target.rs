@@ -1,6 +1,6 @@
 //! Which nodes to connect to, and as whom. Flags win over the URL, and the URL over variables.
 
-use crate::SqlArgs;
+use crate::ConnectionArgs;
 use crate::error::{Error, Result};
 use crate::password;
 use connect::tls::{Tls, TlsMode};
@@ -74,7 +74,7 @@ pub struct Target {
 }
 
 impl Target {
-    pub fn new(args: &SqlArgs, variable: &dyn Fn(&str) -> Option<String>) -> Result<Target> {
+    pub fn new(args: &ConnectionArgs, variable: &dyn Fn(&str) -> Option<String>) -> Result<Target> {
         let variable = |name: &str| variable(name).filter(|value| !value.is_empty());
         if let Some(name) = UNSUPPORTED.iter().find(|name| variable(name).is_some()) {
             return Err(invalid(format!("{name} is not supported: unset it")));
@@ -270,13 +270,16 @@ mod tests {
     use clap::{Args, Command, FromArgMatches};
 
     fn target(args: &str, variables: &[(&str, &str)]) -> String {
-        let command = SqlArgs::augment_args(Command::new("sql")).no_binary_name(true);
+        let command = ConnectionArgs::augment_args(Command::new("sql")).no_binary_name(true);
         let matches = command.get_matches_from(args.split_whitespace());
         let variable = |name: &str| {
             let found = variables.iter().find(|(known, _)| *known == name);
             found.map(|(_, value)| (*value).to_owned())
         };
-        match Target::new(&SqlArgs::from_arg_matches(&matches).unwrap(), &variable) {
+        match Target::new(
+            &ConnectionArgs::from_arg_matches(&matches).unwrap(),
+            &variable,
+        ) {
             Err(error) => error.to_string(),
             Ok(target) => {
                 let nodes: Vec<_> = target.nodes.iter().map(Node::to_string).collect();

@@ -3,7 +3,7 @@
 use super::BuiltinCtx;
 use super::table::{Table, array};
 use catalog::logins::ClientOrigin;
-use catalog::logins::{JwtKeys, JwtOptions};
+use catalog::logins::{DEFAULT_ROLE_CLAIM, JwtKeys, JwtOptions, SubjectLimits};
 use repr::{Datum, PgTimestamp, RowArena};
 
 /// The authentication rules, as the lines of `pg_hba.conf` that mean the same. A rule for the Unix
@@ -58,6 +58,11 @@ fn jwt_options(
         issuer,
         audience,
         keys,
+        required_claims,
+        role_claim,
+        allows_nologin,
+        function_schemas,
+        limits,
     }: &JwtOptions,
 ) -> Vec<String> {
     let keys = match keys {
@@ -69,10 +74,41 @@ fn jwt_options(
             .get(*id)
             .map(|secret| format!("key={}", secret.name)),
     };
-    [format!("issuer={issuer}"), format!("audience={audience}")]
+    let mut options = vec![format!("issuer={issuer}")];
+    options.extend(
+        audience
+            .iter()
+            .map(|audience| format!("audience={audience}")),
+    );
+    options.extend(keys);
+    for (claim, values) in required_claims {
+        options.push(format!("require_claim={claim}:{}", values.join(",")));
+    }
+    if role_claim.as_deref() != Some(DEFAULT_ROLE_CLAIM) {
+        options.push(format!(
+            "role_claim={}",
+            role_claim.as_deref().unwrap_or_default()
+        ));
+    }
+    options.extend(allows_nologin.then(|| "allow_nologin=1".to_owned()));
+    options.extend(
+        function_schemas
+            .iter()
+            .map(|names| format!("functions_in={}", names.join(","))),
+    );
+    let named = |of: SubjectLimits| {
+        [
+            ("requests", of.requests),
+            ("sessions", of.sessions),
+            ("subscriptions", of.subscriptions),
+            ("cpu_percent", of.cpu_percent),
+        ]
+    };
+    let own = named(*limits)
         .into_iter()
-        .chain(keys)
-        .collect()
+        .filter(|limit| !named(SubjectLimits::DEFAULT).contains(limit));
+    options.extend(own.map(|(name, max)| format!("max_{name}={max}")));
+    options
 }
 
 /// The tokens of the roles whose privileges the reader has.

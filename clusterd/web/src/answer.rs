@@ -4,20 +4,23 @@
 //! many times larger, so it exists only one chunk at a time. An answer of several chunks is encoded
 //! twice, first only for its length: by that, every client and proxy notices a broken answer.
 
+use crate::request::RequestPermits;
 use crate::values;
 use axum::body::Body;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use frontend::script::no_stream;
+use futures::FutureExt;
 use futures::stream;
 use host::{Host, within};
 use repr::SqlError;
 use repr::format::FormatCtx;
 use serde::Serialize;
 use session::statement::output::{Output, RowSet};
+use session::subject::paced;
 use std::convert::Infallible;
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 
 const CHUNK_BYTES: usize = 128 << 10;
 /// A long value is escaped in slices of this size.
@@ -59,8 +62,17 @@ impl Answer {
         results.map(Answer)
     }
 
+    /// The whole answer; `None` if it has more than `bytes_max`, which is less than a chunk.
+    pub fn small_text(&self, bytes_max: usize) -> Option<String> {
+        let mut out = ChunkWriter::default();
+        // Writing waits only after a chunk.
+        self.write(&mut out).now_or_never()?.ok()?;
+        let is_small = out.flushed_bytes == 0 && out.chunk.len() <= bytes_max;
+        String::from_utf8(out.chunk).ok().filter(|_| is_small)
+    }
+
     /// The request keeps its `permit` until the rows are freed.
-    pub async fn respond(self, host: &Host, permit: OwnedSemaphorePermit) -> Response {
+    pub async fn respond(self, host: &Host, permit: RequestPermits) -> Response {
         let head = [(CONTENT_TYPE, "application/json")];
         let mut measured = ChunkWriter::default();
         // Without a client, writing cannot fail.
@@ -74,6 +86,7 @@ impl Answer {
             client: Some((host.clone(), sender)),
             ..ChunkWriter::default()
         };
+        let subject = permit.subject.clone();
         // A task of its own frees the rows even if the client reads nothing.
         let send = async move {
             let written = self.write(&mut out).await;
@@ -83,7 +96,10 @@ impl Answer {
                 let _ = out.flush().await;
             }
         };
-        drop(host.spawn.spawn("http-answer", Box::pin(send)));
+        drop(
+            host.spawn
+                .spawn("http-answer", Box::pin(paced(subject, Box::pin(send)))),
+        );
         let body = stream::poll_fn(move |context| {
             let chunk = chunks.poll_recv(context);
             chunk.map(|chunk| chunk.map(Ok::<_, Infallible>))
@@ -113,7 +129,7 @@ impl Answer {
 }
 
 async fn write_rows(rows: &RowSet, out: &mut ChunkWriter) -> Result<(), ClientGone> {
-    let format = FormatCtx::default();
+    let format: FormatCtx = rows.format.as_deref().copied().unwrap_or_default();
     for (position, row) in rows.remaining().iter().enumerate() {
         out.begin_element(position).await?;
         out.raw("[");

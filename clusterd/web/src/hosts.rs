@@ -5,7 +5,7 @@
 //! read its answers. The Host header shows the name that the browser used.
 
 use axum::extract::Request;
-use axum::http::header::HOST;
+use axum::http::header::{HOST, HeaderName};
 use axum::http::uri::Authority;
 use frontend::proxy::Endpoints;
 use std::net::IpAddr;
@@ -55,6 +55,25 @@ impl Hosts {
         let address = host.trim_start_matches('[').trim_end_matches(']');
         address.parse::<IpAddr>().is_ok() || self.names.contains(&plain(host))
     }
+}
+
+/// Whether a request shows that it comes from elsewhere than a program on this machine.
+pub(super) fn is_proxied<B>(request: &Request<B>) -> bool {
+    let forwards = |name: &HeaderName| {
+        name.as_str().starts_with("x-forwarded-")
+            || ["forwarded", "via", "x-real-ip"].contains(&name.as_str())
+    };
+    let is_local = |host: &str| {
+        let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+        address.map_or_else(
+            |_| plain(host) == "localhost",
+            |address| address.to_canonical().is_loopback(),
+        )
+    };
+    let mut hosts = request.headers().get_all(HOST).into_iter();
+    request.headers().keys().any(forwards)
+        || hosts
+            .any(|value| !Authority::try_from(value.as_bytes()).is_ok_and(|of| is_local(of.host())))
 }
 
 /// Normalizes a name: case and a trailing dot are ignored.

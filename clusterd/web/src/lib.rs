@@ -11,13 +11,16 @@
 #![forbid(unsafe_code)]
 
 mod answer;
+mod call;
 pub mod faults;
 pub mod feed;
 pub mod forwarded;
 mod hosts;
+mod json_members;
 pub mod live;
 mod machine;
 mod origins;
+mod request;
 pub mod serve;
 pub mod serving;
 mod subscribe;
@@ -27,10 +30,12 @@ pub mod websocket;
 
 use crate::serving::StartupStatus;
 use answer::Answer;
-use axum::extract::FromRequest;
+use json_members::{JsonKind, for_each_member, kind_of, string_of};
+use serde_json::value::RawValue;
+
 use axum::extract::{DefaultBodyLimit, FromRequestParts, RawQuery, Request, State};
 use axum::http::StatusCode;
-use axum::http::header::{AUTHORIZATION, HeaderMap, WWW_AUTHENTICATE};
+use axum::http::header::{AUTHORIZATION, HeaderMap, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::request::Parts;
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
@@ -45,14 +50,16 @@ use frontend::proxy::Endpoints;
 use frontend::script::run_request;
 use frontend::script::run_request_with;
 use hosts::Hosts;
-use repr::error::ErrorKind;
+use repr::error::{Cause, ErrorKind};
 use repr::format::checked_text;
 use repr::{SqlError, SqlState};
+use request::AdmittedRequest;
 use serde::Deserialize;
 use session::adapter::{Adapter, SessionStart};
-use session::login::token::Bearer;
+use session::login::token::{Bearer, invalid_token};
+use session::subject::paced;
 use std::sync::Arc;
-use std::time::Duration;
+
 use syntax::ast::Password;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -60,8 +67,6 @@ pub use origins::is_same_origin;
 
 /// Maximum size of the body of POST /sql.
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Time for a client to send the body.
-const BODY_WITHIN: Duration = Duration::from_secs(60);
 
 /// State shared by the routes.
 #[derive(Clone)]
@@ -133,6 +138,35 @@ impl RouteState {
         self.hosts.check(request)
     }
 
+    /// The credentials and address of a request that may have a token. Once there is a JWT rule, such a
+    /// request may name any host: DNS rebinding gives a page no token. `token_may_follow`: in a message.
+    ///
+    /// # Errors
+    /// As [`RouteState::check_host`].
+    fn start_for_host<B>(
+        &self,
+        adapter: &Adapter,
+        request: &Request<B>,
+        token_may_follow: bool,
+    ) -> Result<SessionStart, String> {
+        let mut start = session_start(request);
+        if let Err(refused) = self.check_host(request) {
+            if !(token_may_follow || start.token.is_some())
+                || !adapter
+                    .env()
+                    .storage()
+                    .view()
+                    .catalog()
+                    .logins
+                    .has_jwt_rule()
+            {
+                return Err(refused);
+            }
+            start.needs_token = true;
+        }
+        Ok(start)
+    }
+
     /// # Errors
     /// If too many requests run statements.
     pub fn request_permit(&self) -> Result<OwnedSemaphorePermit, SqlError> {
@@ -171,6 +205,7 @@ impl RouteState {
 pub fn router(site: RouteState) -> Router {
     Router::new()
         .route("/sql", post(sql))
+        .route("/call", post(call::call))
         .route("/subscribe", get(subscribe::subscribe))
         .layer(from_fn_with_state(site.clone(), origins::cors))
         .route("/live", get(live::upgrade))
@@ -236,7 +271,7 @@ async fn metrics(Ready(adapter): Ready, request: Request) -> Response {
 struct SqlRequest {
     query: String,
     /// Values of `$1` and so on; then `query` must be a single statement.
-    params: Option<Vec<serde_json::Value>>,
+    params: Option<Box<RawValue>>,
     user: Option<String>,
     database: Option<String>,
 }
@@ -244,57 +279,33 @@ struct SqlRequest {
 /// Runs the statements of `query` in a new session. The format is described in
 /// docs/reference/http.md, "Over HTTP".
 async fn sql(Ready(adapter): Ready, State(site): State<RouteState>, request: Request) -> Response {
-    if let Err(refused) = site.check_host(&request) {
-        return (StatusCode::FORBIDDEN, refused).into_response();
-    }
-    let permit = match site.request_permit() {
-        Ok(permit) => permit,
-        Err(error) => {
-            return (StatusCode::SERVICE_UNAVAILABLE, Json(error_body(&error))).into_response();
-        }
+    let (mut admitted, body) =
+        match AdmittedRequest::read::<SqlRequest>(&adapter, &site, request, false).await {
+            Ok(admitted) => admitted,
+            Err(refusal) => return *refusal,
+        };
+    let subject = admitted.subject();
+    let work = async {
+        check_texts([
+            Some(&body.query),
+            body.user.as_ref(),
+            body.database.as_ref(),
+        ])?;
+        let (login, start) = admitted.log_in(&adapter, body.user, body.database).await?;
+        let outputs = match body.params {
+            None => run_request(&adapter, login, start, &body.query).await?,
+            Some(params) => {
+                let params = parameters(&params)?;
+                run_request_with(&adapter, login, start, &body.query, params).await?
+            }
+        };
+        Ok(Answer::new(outputs)?
+            .respond(adapter.host(), admitted.into_permits())
+            .await)
     };
-    let mut start = session_start(&request);
-    start.socket = request.extensions().get().copied();
-    let login = match adapter.admit_head(&mut start).await {
-        Ok(login) => login,
-        Err(error) => return refusal(&error),
-    };
-    let body = tokio::select! {
-        biased;
-        body = Json::<SqlRequest>::from_request(request, &()) => body,
-        () = adapter.host().clock.sleep(BODY_WITHIN) => return StatusCode::REQUEST_TIMEOUT.into_response(),
-    };
-    let request = match body {
-        Ok(Json(request)) => request,
-        Err(rejection) => return rejection.into_response(),
-    };
-    if let Err(error) = check_texts([
-        Some(&request.query),
-        request.user.as_ref(),
-        request.database.as_ref(),
-    ]) {
-        return refusal(&error);
-    }
-    let login = adapter
-        .admit_rest(login, &mut start, request.user, request.database)
-        .await;
-    let login = match login {
-        Ok(login) => login,
-        Err(error) => return refusal(&error),
-    };
-    let outputs = match request
-        .params
-        .map(|params| params.iter().map(parameter).collect())
-    {
-        None => run_request(&adapter, login, start, &request.query).await,
-        Some(Ok(params)) => run_request_with(&adapter, login, start, &request.query, params).await,
-        Some(Err(refused)) => Err(refused),
-    };
-    let answer = outputs.and_then(Answer::new);
-    match answer {
-        Ok(answer) => answer.respond(adapter.host(), permit).await,
-        Err(error) => refusal(&error),
-    }
+    paced(subject, std::pin::pin!(work))
+        .await
+        .unwrap_or_else(|error| refusal(&error))
 }
 
 fn refusal(error: &SqlError) -> Response {
@@ -312,7 +323,22 @@ fn check_texts(texts: [Option<&String>; 3]) -> Result<(), SqlError> {
 
 fn error_response(error: &SqlError) -> Response {
     let body = Json(error_body(error));
+    if let Some(Cause::RetryAfter(seconds)) = error.cause {
+        let status = match error.sqlstate == SqlState::CONFIGURATION_LIMIT_EXCEEDED {
+            true => StatusCode::TOO_MANY_REQUESTS,
+            false => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        return (status, [(RETRY_AFTER, seconds)], body).into_response();
+    }
     match error.kind() {
+        // A Basic challenge would make a browser ask its user for a password.
+        ErrorKind::WrongPassword if error.message == invalid_token().message => {
+            let ask = [(
+                WWW_AUTHENTICATE,
+                "Bearer realm=\"clusterd\", error=\"invalid_token\"",
+            )];
+            (StatusCode::UNAUTHORIZED, ask, body).into_response()
+        }
         ErrorKind::WrongPassword => {
             let ask = [(
                 WWW_AUTHENTICATE,
@@ -331,6 +357,7 @@ pub fn anonymous_start<B>(request: &Request<B>) -> SessionStart {
     SessionStart {
         client: ends.map(|ends| ends.client),
         encrypted: request.extensions().get::<serve::OverTls>().is_some(),
+        is_proxied: hosts::is_proxied(request),
         ..SessionStart::default()
     }
 }
@@ -375,19 +402,34 @@ fn credentials(headers: &HeaderMap) -> Option<SessionStart> {
     })
 }
 
-/// A parameter in its text format.
-fn parameter(value: &serde_json::Value) -> Result<Option<Bytes>, SqlError> {
-    use serde_json::Value;
-    match value {
-        Value::Null => Ok(None),
-        Value::String(text) => Ok(Some(text.clone().into())),
-        Value::Bool(_) | Value::Number(_) => Ok(Some(value.to_string().into())),
-        Value::Array(_) | Value::Object(_) => Err(SqlError::new(
-            SqlState::INVALID_PARAMETER_VALUE,
-            "a parameter is a string, a number, true, false or null",
-        )
-        .with_hint("Write an array as text: \"{1,2}\".")),
+/// The parameters in their text format.
+fn parameters(list: &RawValue) -> Result<Vec<Option<Bytes>>, SqlError> {
+    let invalid = |message: &str| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
+    if kind_of(list) != JsonKind::Array {
+        return Err(invalid("params is an array"));
     }
+    let mut all = vec![];
+    for_each_member(list, |_, value| {
+        if all.len() == usize::from(u16::MAX) {
+            return Err(invalid(&format!(
+                "a statement has at most {} parameters",
+                u16::MAX
+            )));
+        }
+        all.push(match kind_of(value) {
+            JsonKind::Null => None,
+            JsonKind::String => Some(string_of(value)?.into()),
+            JsonKind::Bool | JsonKind::Number => Some(value.get().to_owned().into()),
+            JsonKind::Array | JsonKind::Object => {
+                return Err(
+                    invalid("a parameter is a string, a number, true, false or null")
+                        .with_hint("Write an array as text: \"{1,2}\"."),
+                );
+            }
+        });
+        Ok(())
+    })?;
+    Ok(all)
 }
 
 pub fn error_body(error: &SqlError) -> serde_json::Value {

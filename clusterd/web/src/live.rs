@@ -5,10 +5,11 @@
 
 mod connection;
 mod protocol;
+mod statement;
 mod subscriptions;
 
 use crate::websocket::{self, WebSocket, violation};
-use crate::{Ready, RouteState, check_texts, origins, session_start};
+use crate::{Ready, RouteState, check_texts, origins};
 use axum::extract::{self, State};
 use axum::http::StatusCode;
 use axum::http::header::ORIGIN;
@@ -21,6 +22,7 @@ use repr::error::Result;
 use session::Session;
 use session::adapter::{Adapter, SessionStart};
 use session::login::token::{Bearer, invalid_token};
+use session::subject::metered;
 use std::sync::Arc;
 use std::time::Duration;
 use subscriptions::Subscriptions;
@@ -65,9 +67,10 @@ pub(super) async fn upgrade(
     State(site): State<RouteState>,
     request: extract::Request,
 ) -> Response {
-    if let Err(refused) = site.check_host(&request) {
-        return (StatusCode::FORBIDDEN, refused).into_response();
-    }
+    let start = match site.start_for_host(&adapter, &request, true) {
+        Ok(start) => start,
+        Err(refused) => return (StatusCode::FORBIDDEN, refused).into_response(),
+    };
     // Browsers let every page open a socket to every site.
     let is_foreign = request.headers().contains_key(ORIGIN) && !origins::is_same_origin(&request);
     if is_foreign && !origins::is_listed(&site, &request) {
@@ -79,8 +82,9 @@ pub(super) async fn upgrade(
     }
     let start = SessionStart {
         is_stream: true,
-        needs_token: is_foreign,
-        ..session_start(&request)
+        offers_calls: true,
+        needs_token: is_foreign || start.needs_token,
+        ..start
     };
     accept(adapter, &site, request, Box::new(Handshake(start)))
 }
@@ -169,9 +173,13 @@ async fn serve(
         return Ok(());
     };
     let cancel = Arc::clone(subscriptions.session().cancel());
+    let subject = subscriptions.session().subject().cloned();
     let mut heartbeat = clock.sleep(HEARTBEAT_AFTER);
     loop {
         connection.flush().await?;
+        if let Some(subject) = &subject {
+            subject.turn().await;
+        }
         tokio::select! {
             biased;
             () = cancel.stopped() => return cancel.check_stopped(),
@@ -181,11 +189,15 @@ async fn serve(
                 heartbeat = clock.sleep_until(connection.sent_at() + HEARTBEAT_AFTER);
             }
             request = connection.receive() => match request? {
-                Some(request) => Box::pin(answer(request, &mut subscriptions, &mut connection)).await?,
+                Some(request) => {
+                    let work = Box::pin(answer(request, &mut subscriptions, &mut connection));
+                    metered(subject.clone(), work).await?;
+                }
                 None => return Ok(()),
             },
             work = subscriptions.next_work() => {
-                Box::pin(subscriptions.perform(work, &mut connection)).await?;
+                let work = Box::pin(subscriptions.perform(work, &mut connection));
+                metered(subject.clone(), work).await?;
             }
         }
     }

@@ -9,7 +9,8 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
-    ACCESS_CONTROL_MAX_AGE, HOST, ORIGIN, VARY, WWW_AUTHENTICATE,
+    ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, HOST, ORIGIN, RETRY_AFTER, VARY,
+    WWW_AUTHENTICATE,
 };
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
@@ -64,7 +65,7 @@ pub(crate) async fn cors(
             (ACCESS_CONTROL_ALLOW_METHODS, "GET, POST"),
             (
                 ACCESS_CONTROL_ALLOW_HEADERS,
-                "authorization, content-type, last-event-id",
+                "authorization, content-type, last-event-id, traceparent, tracestate, baggage",
             ),
             (ACCESS_CONTROL_MAX_AGE, "600"),
         ];
@@ -81,7 +82,11 @@ pub(crate) async fn cors(
             .into_response()
     };
     (
-        [(ACCESS_CONTROL_ALLOW_ORIGIN, origin), (VARY, ORIGIN.into())],
+        [
+            (ACCESS_CONTROL_ALLOW_ORIGIN, origin),
+            (VARY, ORIGIN.into()),
+            (ACCESS_CONTROL_EXPOSE_HEADERS, RETRY_AFTER.into()),
+        ],
         response,
     )
         .into_response()

@@ -26,6 +26,7 @@ use serde_json::json;
 use session::Session;
 use session::adapter::Adapter;
 use session::adapter::SessionStart;
+use session::subject::paced;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,9 +56,17 @@ pub(super) async fn subscribe(
 ) -> Response {
     let (request, _) = request.into_parts();
     let request = Request::from_parts(request, ());
-    if let Err(refused) = site.check_host(&request) {
-        return (StatusCode::FORBIDDEN, refused).into_response();
-    }
+    let start = match &ready {
+        Ok(Ready(adapter)) => site.start_for_host(adapter, &request, false),
+        Err(_) => site.check_host(&request).map(|()| session_start(&request)),
+    };
+    let start = match start {
+        Ok(start) => SessionStart {
+            is_stream: true,
+            ..start
+        },
+        Err(refused) => return (StatusCode::FORBIDDEN, refused).into_response(),
+    };
     // Unlike a POST of JSON, every web page can have its visitor's browser send a GET.
     let origin = request.headers().get("sec-fetch-site");
     if origin.is_some_and(|origin| origin == "cross-site") && !origins::is_listed(&site, &request) {
@@ -85,7 +94,7 @@ pub(super) async fn subscribe(
         }
         Err(starting) => return starting.into_response(),
     };
-    let mut events = match open(&adapter, &site, asked, &request).await {
+    let mut events = match open(&adapter, &site, asked, start, &request).await {
         Ok(events) => events,
         Err(error) if is_event_source && is_transient(&error) => return retry_later(error),
         Err(error) => return refusal(&error),
@@ -118,6 +127,7 @@ async fn open(
     adapter: &Arc<Adapter>,
     site: &RouteState,
     asked: SubscribeParams,
+    mut start: SessionStart,
     request: &Request<()>,
 ) -> Result<mpsc::Receiver<Event>> {
     let permit = site.stream_permit(request)?;
@@ -127,10 +137,7 @@ async fn open(
         asked.database.as_ref(),
     ])?;
     adapter.subscriptions().start_turn(adapter.host()).await?;
-    let mut start = SessionStart {
-        is_stream: true,
-        ..session_start(request)
-    };
+
     let login = adapter.admit_head(&mut start).await?;
     let login = adapter
         .admit_rest(login, &mut start, asked.user, asked.database)
@@ -141,16 +148,17 @@ async fn open(
         .get("last-event-id")
         .map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
     let after = header.or(asked.last_event_id).filter(|id| !id.is_empty());
+    let subject = session.subject().cloned();
     let feed = EventFeed::open(
         session,
         &asked.query,
         after.map(|id| id.parse()).transpose()?,
-    )
-    .await?;
+    );
+    let feed = paced(subject.clone(), Box::pin(feed)).await?;
     // A task of its own ends the session even if the client reads nothing.
     let (events, sent) = mpsc::channel(1);
     let work = async move {
-        feed.run(events).await;
+        paced(subject, Box::pin(feed.run(events))).await;
         drop(permit);
     };
     drop(

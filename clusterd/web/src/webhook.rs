@@ -3,7 +3,8 @@
 
 mod rows;
 
-use super::{BODY_WITHIN, Ready, RouteState, error_body};
+use super::request::BODY_WITHIN;
+use super::{Ready, RouteState, error_body};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, Request, State};

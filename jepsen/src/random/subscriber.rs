@@ -74,6 +74,7 @@ impl Subscriber {
             };
             match diff {
                 Some(diff) => all.push(Change {
+                    key: None,
                     diff: diff.parse()?,
                     row: row.to_vec(),
                 }),

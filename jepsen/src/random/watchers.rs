@@ -314,6 +314,7 @@ impl Watcher {
                 for row in fetched.rows() {
                     match &row[..] {
                         [_, _, Some(diff), row @ ..] => pending.push(Change {
+                            key: None,
                             diff: diff.parse()?,
                             row: row.to_vec(),
                         }),

@@ -150,6 +150,10 @@ impl<'q> Access<'q> {
         }
     }
 
+    pub fn is_scan(&self) -> bool {
+        matches!(self.path, Path::Scan)
+    }
+
     /// Reads only the columns that a block needs. The path must be for conditions of that block.
     pub fn select_columns(&mut self, block: &Mfp) {
         if let Path::Local(path) = &mut self.path {
@@ -353,11 +357,11 @@ impl<'q> AccessPlanner<'q> {
         let size = relations.size(stored.id)?;
         let indexed = match self.env.paths {
             PathChoice::Scans => None,
-            PathChoice::Cheapest | PathChoice::Indexes => {
+            PathChoice::Cheapest | PathChoice::Indexes | PathChoice::Narrowest => {
                 self.by_index(stored, conditions, size)?
             }
         };
-        let is_forced = self.env.paths == PathChoice::Indexes || relations.is_remote(stored.id);
+        let is_forced = self.env.paths.avoids_scans() || relations.is_remote(stored.id);
         let best = match indexed {
             Some(access) if is_forced || access.cost <= size => access,
             beaten => Access {
@@ -372,6 +376,25 @@ impl<'q> AccessPlanner<'q> {
             return Ok(Access::new(Path::Local(LocalPath::Union(vec![])), 0, 0));
         }
         Ok(best)
+    }
+
+    /// Replaces a scan by an index that costs a little more in all, for a reader that may stop early. The
+    /// scan might pass most other rows before it finds the first one.
+    pub fn prefer_early_rows(
+        &self,
+        stored: Stored<'q>,
+        conditions: &[ScalarExpr],
+        access: &mut Access<'q>,
+    ) -> Result<(), SqlError> {
+        const COST_FACTOR_MAX: u64 = 4;
+        if access.is_scan()
+            && access.matching < access.rows
+            && let Some(indexed) = self.by_index(stored, conditions, access.rows)?
+            && indexed.cost <= COST_FACTOR_MAX * access.cost
+        {
+            *access = indexed;
+        }
+        Ok(())
     }
 
     /// The path that reads all rows.

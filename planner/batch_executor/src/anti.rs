@@ -11,7 +11,7 @@ use super::side::lookup_cast;
 use super::sideways::{KEYS_MAX, KeyPair};
 use super::spill::join::JoinKind;
 use super::spill::spool::Materialized;
-use super::{AccessPlanner, IndexKind, OpenIndex, OpenedIndex, PathChoice, Query, Span};
+use super::{AccessPlanner, IndexKind, OpenIndex, OpenedIndex, Query, Span};
 use plan::mfp::{Mfp, MfpPlan};
 use plan::mir::Mir;
 use plan::scalar::ScalarExpr;
@@ -257,7 +257,7 @@ impl<'q> Query<'q> {
         let outputs = (arity..arity + key).chain(key..arity);
         let lookup = Mfp::identity(arity).map(lookup).project(outputs);
         let (size, row_cost) = (relations.size(id)?, WORTH * relations.random_cost(id));
-        if self.env.paths != PathChoice::Indexes
+        if !self.env.paths.avoids_scans()
             && (self.planner.source_rows(input)?.saturating_mul(row_cost) > size
                 || !has_one_match
                     && !block.predicates.is_empty()

@@ -10,13 +10,13 @@
 //! | a join, with a group for each row of one input | the same index for each row: `probe` |
 //! | anything else, without groups | growing pages of the relation that gives the order: `paging` |
 
-use super::access::{Access, Path, Stored};
+use super::access::{Access, LocalPath, Path, Stored};
 use super::expressions::{conditions, over_input};
 use super::ordered::{OrderedAccess, is_fixed};
 use super::pipeline::Pipeline;
 use super::restriction::Restriction;
 use super::spill::spool::Spool;
-use super::{AccessPlanner, Next, PathChoice, Query};
+use super::{AccessPlanner, Next, PathChoice, Query, Span};
 use plan::mfp::{Mfp, MfpPlan, MfpScratch};
 use plan::mir::{ColumnOrder, Mir};
 use plan::scalar::ScalarExpr;
@@ -24,6 +24,9 @@ use repr::{Datum, RowPacker, SqlError, SqlType};
 
 /// Smaller relations are read whole: an index in memory would first have to be sorted.
 const SMALL_ROWS: u64 = 256;
+/// With [`PathChoice::Narrowest`], so many rows are sorted rather than read from an index whose range
+/// would have the new rows of all keys.
+const NARROW_ROWS: u64 = 2_000;
 
 /// One term of an order.
 #[derive(Clone, Debug)]
@@ -218,13 +221,28 @@ impl<'q> AccessPlanner<'q> {
         other: &Access<'q>,
     ) -> Result<Option<OrderedAccess<'q, 'f>>, SqlError> {
         let is_small = self.env.relations.size(stored.id)? < SMALL_ROWS;
+        let is_narrowest = self.env.paths == PathChoice::Narrowest;
         // Either path is cheap in a small table, but a scan would make the block depend on all rows.
         let is_forced = self.env.paths == PathChoice::Indexes
-            || is_small && self.env.relations.records_visits();
-        if is_small && !is_forced {
+            || is_small && self.env.relations.records_visits()
+            || is_narrowest && matches!(other.path, Path::Scan);
+        if is_small && !is_forced && !is_narrowest {
             return Ok(None);
         }
         let ordered = self.ordered_access(stored, conditions, first, other.matching)?;
-        Ok(ordered.filter(|of| is_forced || of.access.cost <= other.cost))
+        let is_wider = |ordered: &OrderedAccess<'_, '_>| {
+            let has_keys = |spans: &[Span]| spans.iter().all(|span| span.fixed() > 0);
+            let is_keyed = match &other.path {
+                Path::Local(LocalPath::Spans(of)) => has_keys(&of.spans),
+                Path::Local(LocalPath::Union(_)) => true,
+                Path::Local(LocalPath::Search { .. }) | Path::Scan | Path::Remote(_) => false,
+            };
+            is_keyed
+                && other.rows <= NARROW_ROWS
+                && ordered.local().is_some_and(|(_, spans)| !has_keys(spans))
+        };
+        Ok(ordered.filter(|of| {
+            is_forced || of.access.cost <= other.cost && !(is_narrowest && is_wider(of))
+        }))
     }
 }

@@ -259,7 +259,9 @@ impl<'q> Query<'q> {
         let computed = inputs.iter().filter(|input| self.is_computed(input));
         let only = &match computed.count() {
             0 => Cow::Borrowed(only),
-            1 if only.is_empty() => Cow::Borrowed(only),
+            1 if only.is_empty() && !self.env.paths.avoids_scans() => {
+                Cow::Owned(self.restriction_by_marks(inputs, &classes, &conditions(&then))?)
+            }
             _ => {
                 let mut all = self.restriction_by_subqueries(inputs, &classes, &then)?;
                 all.extend(only.clone());
@@ -297,7 +299,17 @@ impl<'q> Query<'q> {
             let (stage, (input, way)) = order.next()?;
             Some((stage, read[input].take()?, way))
         };
-        let (_, first, _) = next().expect("a join has inputs");
+        let (_, mut first, _) = next().expect("a join has inputs");
+        if demand.is_some()
+            && let From::Relation {
+                stored,
+                block,
+                access,
+            } = &mut first.from
+        {
+            self.planner
+                .prefer_early_rows(*stored, &conditions(block), access)?;
+        }
         let mut layout = Layout(first.columns.clone().collect());
         let (rows, block) = self.rows_of(first.from, layout.0.len())?;
         let block = plan.end_of(0, block, &mut layout);

@@ -39,8 +39,10 @@ mod join_order;
 mod kept_rows;
 mod keyed;
 mod lookup;
+mod marks;
 mod memory;
 mod ordered;
+mod origin;
 mod paging;
 mod parallel;
 mod pipeline;
@@ -58,7 +60,9 @@ mod sideways;
 mod spans;
 mod spill;
 mod subquery_values;
+mod time_window;
 mod top;
+mod wanted_index;
 mod window;
 mod work;
 
@@ -86,6 +90,8 @@ pub use spill::consolidator::{ConsolidatedRows, Consolidator};
 pub use spill::{Spill, TempFile, TempFiles};
 use std::sync::Arc;
 use subquery_values::Subqueries;
+pub use time_window::TimeWindow;
+pub use wanted_index::wanted_index;
 use work::{Runner, Work};
 pub use work::{is_out_of_work, out_of_work};
 
@@ -112,7 +118,16 @@ pub enum PathChoice {
     Cheapest,
     /// An index wherever one applies, however small the relation is.
     Indexes,
+    /// An index rather than a scan, and the cheapest one. A subscription watches the ranges that it has
+    /// read, so a scan of a small table would make every later write concern it.
+    Narrowest,
     Scans,
+}
+
+impl PathChoice {
+    fn avoids_scans(self) -> bool {
+        matches!(self, PathChoice::Indexes | PathChoice::Narrowest)
+    }
 }
 
 /// What a query may cost, and when it has to stop.

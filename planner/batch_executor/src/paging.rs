@@ -141,18 +141,26 @@ impl<'q> Query<'q> {
         };
         let rows_max = match Stored::of(driver.base) {
             _ if self.env.paths == PathChoice::Indexes => u64::MAX - 1,
+            _ if self.env.paths == PathChoice::Narrowest && driver.is_indexed => u64::MAX - 1,
             Some(stored) if driver.is_indexed => {
                 at_least.max(self.env.relations.size(stored.id)? / part)
             }
             Some(_) | None => at_least,
         };
-        // Without an index for the order, even the first bound reads all of the driver's rows.
-        let mut work = match Stored::of(driver.base) {
-            Some(stored) if !driver.is_indexed && rows_max > 0 => {
-                self.planner.best_access(stored, &driver.block, None)?.rows / DRIVER_PART_MAX
+        let selected = match Stored::of(driver.base) {
+            Some(stored)
+                if rows_max > 0 && (!driver.is_indexed || !driver.block.predicates.is_empty()) =>
+            {
+                Some(self.planner.best_access(stored, &driver.block, None)?.rows)
             }
-            Some(_) | None => 0,
+            Some(_) | None => None,
         };
+        // The first page would have all rows.
+        if selected.is_some_and(|rows| rows <= wanted) && self.env.paths != PathChoice::Indexes {
+            return Ok(None);
+        }
+        // Without an index for the order, even the first bound reads all of the driver's rows.
+        let mut work = selected.filter(|_| !driver.is_indexed).unwrap_or(0) / DRIVER_PART_MAX;
         let (mut rows, outer) = (wanted, self.page_rows.len());
         let mut pages = || {
             while rows <= rows_max {

@@ -16,6 +16,7 @@
 mod pairing;
 mod path;
 
+use super::Query;
 use super::access::Stored;
 use super::anti::unarranged;
 use super::expressions::conditions;
@@ -24,7 +25,6 @@ use super::join::Classes;
 use super::pipeline::{Pipeline, Step};
 use super::restriction::Restriction;
 use super::spill::spool::Materialized;
-use super::{PathChoice, Query};
 pub(super) use pairing::Pairing;
 pub(super) use path::ProbePath;
 use plan::mfp::{Mfp, MfpPlan};
@@ -63,7 +63,7 @@ impl<'q> Query<'q> {
         let classes = Classes::new(inputs, equivalences);
         let is_of_one_input =
             |e: &ScalarExpr| (0..inputs.len()).any(|at| classes.over_input(e, at).is_some());
-        let can_hash = self.env.paths != PathChoice::Indexes
+        let can_hash = !self.env.paths.avoids_scans()
             && !equivalences.is_empty()
             && conditions(&block).iter().all(is_of_one_input);
         for inner in (0..inputs.len()).rev().filter(|_| inputs.len() == 2) {

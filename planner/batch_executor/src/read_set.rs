@@ -9,6 +9,9 @@
 //! owner = 'ann' AND done, without an index                    (owner, done) = ('ann', true)
 //! ```
 //!
+//! A range without a leading value would have the new rows of all users. So it is narrowed to the rows that
+//! have the values which the filters ask for. The key of a partial index begins with its conditions.
+//!
 //! Counts and samples are not recorded, because they decide only how the result is computed.
 
 use crate::access::Stored;
@@ -17,6 +20,7 @@ use crate::expressions::conditions;
 use crate::spans::{Edge, OuterRow, SpanFinder};
 use crate::{
     Index, Next, OpenIndex, OpenedIndex, Parts, Relations, RemoteQuery, RowSink, Search, Span,
+    TimeWindow,
 };
 use fault_injection::Bug;
 use plan::scalar::EvalCtx;
@@ -31,6 +35,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 const RANGES_MAX: usize = 1_000;
 /// The most columns in the key of a range that comes from a filter.
 const FILTER_COLUMNS_MAX: usize = 3;
+/// The most values of filters by which a range is narrowed.
+const NARROWING_VALUES_MAX: usize = 8;
 
 /// The ranges of each relation that was read.
 pub type ReadSet = BTreeMap<GlobalId, Vec<KeyRange>>;
@@ -55,6 +61,28 @@ impl KeyRange {
             key: key[..parts].into(),
             span,
         }
+    }
+
+    fn satisfying(conditions: &[ScalarExpr]) -> KeyRange {
+        let values = Row::pack(conditions.iter().map(|_| Datum::Bool(true)));
+        KeyRange::new(conditions, Span::equal(values))
+    }
+
+    /// The rows of this range that have the [equal values](KeyRange::equal_values) of another.
+    fn within(&self, other: &KeyRange) -> KeyRange {
+        let edge = |own: &Edge| Edge {
+            prefix: Row::pack(other.equal_values().chain(own.prefix.iter())),
+            is_after: own.is_after,
+        };
+        let span = Span {
+            start: edge(&self.span.start),
+            end: edge(&self.span.end),
+        };
+        KeyRange::new(&[other.equal_parts(), &self.key].concat(), span)
+    }
+
+    pub(super) fn key(&self) -> &[ScalarExpr] {
+        &self.key
     }
 
     /// Drops its own copy of the key, if that equals this one.
@@ -145,6 +173,7 @@ fn ranges_of_filter(conditions: &[ScalarExpr], types: &[ColumnType]) -> Vec<KeyR
 pub struct ReadRecorder<'r> {
     relations: &'r dyn Relations,
     ctx: &'r EvalCtx,
+    window: Option<&'r TimeWindow<'r>>,
     reads: Reads,
 }
 
@@ -171,10 +200,16 @@ impl Reads {
 }
 
 impl<'r> ReadRecorder<'r> {
-    pub fn new(relations: &'r dyn Relations, ctx: &'r EvalCtx) -> Self {
+    /// `window` gets to see the rows.
+    pub fn new(
+        relations: &'r dyn Relations,
+        ctx: &'r EvalCtx,
+        window: Option<&'r TimeWindow<'r>>,
+    ) -> Self {
         ReadRecorder {
             relations,
             ctx,
+            window,
             reads: Reads::default(),
         }
     }
@@ -191,10 +226,35 @@ impl<'r> ReadRecorder<'r> {
             .ranges
             .into_inner()
             .unwrap_or_else(PoisonError::into_inner);
-        let of_scan = |id| filtered_ranges(plan, id, self.ctx);
-        all.into_iter()
-            .map(|(id, ranges)| (id, ranges.unwrap_or_else(|| of_scan(id))))
-            .collect()
+        let narrowed = |(id, ranges): (GlobalId, Option<Vec<KeyRange>>)| {
+            let is_wide = |range: &KeyRange| range.equal_values().all(|value| value.is_true());
+            let Some(mut ranges) = ranges else {
+                return (id, filtered_ranges(plan, id, self.ctx));
+            };
+            if ranges.iter().any(is_wide) {
+                let filtered = filtered_ranges(plan, id, self.ctx);
+                if filtered.len() <= NARROWING_VALUES_MAX && !filtered.iter().any(is_wide) {
+                    let wide = Vec::from_iter(ranges.extract_if(.., |range| is_wide(range)));
+                    ranges.extend(
+                        wide.iter()
+                            .flat_map(|range| filtered.iter().map(|of| range.within(of))),
+                    );
+                }
+            }
+            (id, ranges)
+        };
+        all.into_iter().map(narrowed).collect()
+    }
+
+    fn window_of(&self, id: GlobalId) -> Option<&'r TimeWindow<'r>> {
+        self.window.filter(|window| window.compares(id))
+    }
+}
+
+/// Shows a row to the window, if there is one.
+fn note_row(window: Option<&TimeWindow<'_>>, id: GlobalId, row: RowRef<'_>) {
+    if let Some(window) = window {
+        window.note(id, row);
     }
 }
 
@@ -205,11 +265,18 @@ impl Relations for ReadRecorder<'_> {
 
     fn scan(&self, id: GlobalId, sink: RowSink<'_>) -> Result<Next, SqlError> {
         self.reads.note(id, None, self.size(id)?);
-        self.relations.scan(id, sink)
+        let window = self.window_of(id);
+        self.relations.scan(id, &mut |row, diff| {
+            note_row(window, id, row);
+            sink(row, diff)
+        })
     }
 
     fn parts<'a>(&'a self, id: GlobalId) -> Result<Option<Box<dyn Parts + 'a>>, SqlError> {
-        let parts = self.relations.parts(id)?;
+        let parts = self
+            .relations
+            .parts(id)?
+            .filter(|_| self.window_of(id).is_none());
         if parts.is_some() {
             self.reads.note(id, None, self.size(id)?);
         }
@@ -231,11 +298,18 @@ impl Relations for ReadRecorder<'_> {
     fn open<'a>(&'a self, id: GlobalId, index: usize) -> Result<OpenedIndex<'a>, SqlError> {
         Ok(match self.relations.open(id, index)? {
             OpenedIndex::Local(by) => {
-                let key = self.indexes(id)[index].key.clone();
+                let Index {
+                    key,
+                    filter,
+                    is_sparse,
+                    ..
+                } = self.indexes(id)[index].clone();
                 OpenedIndex::Local(Box::new(RecordedIndex {
                     by,
                     id,
                     key,
+                    covered: is_sparse.then(|| KeyRange::satisfying(&filter)),
+                    window: self.window_of(id),
                     reads: &self.reads,
                 }))
             }
@@ -248,6 +322,10 @@ impl Relations for ReadRecorder<'_> {
     }
 
     fn fetch(&self, query: RemoteQuery) -> Result<Arc<Vec<(Row, Diff)>>, SqlError> {
+        // The window does not see the rows that another node drops.
+        if self.window_of(query.id).is_some() {
+            return Err(crate::out_of_work());
+        }
         for range in filtered_ranges(&query.plan, query.id, self.ctx) {
             self.reads.note(query.id, Some(range), 1);
         }
@@ -267,14 +345,21 @@ struct RecordedIndex<'a> {
     by: Box<dyn OpenIndex + 'a>,
     id: GlobalId,
     key: Vec<ScalarExpr>,
+    /// The rows of a partial index.
+    covered: Option<KeyRange>,
+    window: Option<&'a TimeWindow<'a>>,
     reads: &'a Reads,
 }
 
 impl RecordedIndex<'_> {
     fn note(&self, span: Span, rows: u64) {
         if rows > 0 || !Bug::EmptySpanUnwatched.is_active() {
-            self.reads
-                .note(self.id, Some(KeyRange::new(&self.key, span)), rows);
+            let range = KeyRange::new(&self.key, span);
+            let range = match &self.covered {
+                Some(covered) => range.within(covered),
+                None => range,
+            };
+            self.reads.note(self.id, Some(range), rows);
         }
     }
 
@@ -315,6 +400,7 @@ impl OpenIndex for RecordedIndex<'_> {
         let (mut rows, mut read) = (0, None);
         let next = self.by.scan(span, backwards, &mut |row, diff| {
             rows += 1;
+            note_row(self.window, self.id, row);
             let next = sink(row, diff);
             if next != Ok(Next::More) {
                 read = span.intersect(&self.through(row, backwards));
@@ -329,6 +415,7 @@ impl OpenIndex for RecordedIndex<'_> {
         let mut rows = 0;
         let next = self.by.find(key, &mut |row, diff| {
             rows += 1;
+            note_row(self.window, self.id, row);
             sink(row, diff)
         });
         self.note(Span::equal(key.to_row()), rows);
@@ -346,6 +433,9 @@ impl OpenIndex for RecordedIndex<'_> {
     fn search(&self, search: Search<'_>, sink: RowSink<'_>) -> Result<Next, SqlError> {
         self.reads
             .note(self.id, None, self.count_search(search)?.unwrap_or(0));
-        self.by.search(search, sink)
+        self.by.search(search, &mut |row, diff| {
+            note_row(self.window, self.id, row);
+            sink(row, diff)
+        })
     }
 }

@@ -298,7 +298,7 @@ fn array<'a>(element: SqlType, values: impl ExactSizeIterator<Item = Datum<'a>>)
 }
 
 /// The test that column 0 is one of these values; `None` if the type has no such test.
-fn among(ty: &SqlType, mut values: Vec<Datum<'_>>) -> Option<ScalarExpr> {
+pub(super) fn among(ty: &SqlType, mut values: Vec<Datum<'_>>) -> Option<ScalarExpr> {
     let name = match ty {
         SqlType::Char(_) => "any_bpchareq",
         // Arrays in an array would be another dimension.

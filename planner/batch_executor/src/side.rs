@@ -239,7 +239,7 @@ impl<'q> Query<'q> {
         }
         let access = self.planner.access(stored, &conditions(&block))?;
         let stays = match access.path {
-            Path::Scan if self.env.paths == PathChoice::Indexes => true,
+            Path::Scan if self.env.paths.avoids_scans() => true,
             Path::Scan => access.rows > SMALL_ROWS,
             Path::Local(_) => access.rows > SMALL_INDEXED_ROWS,
             Path::Remote(_) => false,
@@ -327,7 +327,7 @@ impl<'q> AccessPlanner<'q> {
         for input in &mut *inputs {
             let is_gathered = matches!(input.from, From::Rows(_));
             self.estimate(input, classes, if is_gathered { SAMPLED_ROWS } else { 0 })?;
-            if !is_gathered && self.env.paths == PathChoice::Indexes {
+            if !is_gathered && self.env.paths.avoids_scans() {
                 input.side.read_cost = input.side.read_cost.max(1.0) * SCAN_PENALTY;
             }
         }

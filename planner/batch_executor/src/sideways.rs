@@ -20,14 +20,16 @@ use super::keyed::KeyTable;
 use super::pipeline::{Pipeline, RowBuffer};
 use super::restriction::{KeyOrigin, Restriction};
 use super::side::{From, Input};
+use super::spill::spool::Materialized;
 use super::subquery_values::has_bounded_rows;
 use super::work::optional_result;
-use super::{AccessPlanner, PathChoice, Query};
+use super::{AccessPlanner, Query};
 use plan::KnownFunc;
 use plan::mfp::Mfp;
 use plan::mir::{Id, Mir};
 use plan::scalar::ScalarExpr;
 use repr::{ColumnType, RowArena, RowPacker, SqlError, SqlType};
+use std::sync::Arc;
 
 /// An input with more rows restricts nothing.
 pub(super) const KEYS_MAX: usize = 10_000;
@@ -39,6 +41,9 @@ const PADDED_KEYS_MAX: usize = 64;
 /// select few rows by itself. The attempt gets the work of that read divided by [`RIVAL_PART`].
 const RIVAL_ROWS_MIN: u64 = 256;
 const RIVAL_PART: u64 = 4;
+/// The work in which an input has to give its rows, to count as selective.
+pub(super) const SELECTIVE_ROWS_MAX: u64 = 512;
+const WORK_PER_ROW: u64 = 4;
 
 /// An input of a join that is to be gathered for its keys.
 struct KeySource<'q> {
@@ -119,8 +124,7 @@ impl<'q> Query<'q> {
             let unrestricted = waiting.iter().filter(|at| !has_keys(**at));
             let unrestricted: Vec<usize> = unrestricted.copied().collect();
             // An input that selects its own rows can be computed first, and spare the others their scans.
-            let avoids_scans =
-                self.env.paths == PathChoice::Indexes || self.env.relations.records_visits();
+            let avoids_scans = self.env.paths.avoids_scans() || self.env.relations.records_visits();
             let may_scan =
                 !avoids_scans || !unrestricted.iter().any(|at| selects_by_value(&plans[*at]));
             if !unrestricted.is_empty()
@@ -154,6 +158,82 @@ impl<'q> Query<'q> {
             restriction.extend(self.keys_for(next, &read, classes));
             read[next] = Some(self.input(&plans[next], next, &restriction, classes)?);
         }
+    }
+
+    /// Restricts a stored input of a join to the keys of the inputs that have only a few rows, such as
+    /// the teams of a user. A page of that input then has only rows that the join keeps.
+    pub fn keys_of_selective_inputs(
+        &mut self,
+        plans: &'q [Mir],
+        classes: &Classes<'_>,
+        of: usize,
+    ) -> Result<Restriction, SqlError> {
+        let mut only = Restriction::NONE;
+        if self.is_computed(&plans[of]) || self.scope.is_in_recursion() {
+            return Ok(only);
+        }
+        for (at, plan) in plans.iter().enumerate() {
+            let pairs = Vec::from_iter(
+                classes
+                    .pairs(at, of)
+                    .map(|(known, restricted)| KeyPair::new(&known, &restricted)),
+            );
+            if pairs.is_empty()
+                || !self.is_local(plan)
+                || !self.is_selective(plan, SELECTIVE_ROWS_MAX / WORK_PER_ROW)?
+            {
+                continue;
+            }
+            if let Some(rows) = self.few_rows(SELECTIVE_ROWS_MAX / WORK_PER_ROW, |query| {
+                query.build(unarranged(plan), &Restriction::NONE)
+            })? {
+                let (block, base) = Mfp::extract_from(plan);
+                let origin = (base, &self.planner.at_this_time(block), &Restriction::NONE);
+                only.extend(self.keys_of(
+                    &rows,
+                    origin,
+                    pairs,
+                    &classes.types[classes.columns[of].clone()],
+                ));
+            }
+        }
+        Ok(only)
+    }
+
+    /// Whether the plan has a LIMIT, or an index finds few rows for it.
+    pub fn is_selective(&self, plan: &'q Mir, rows_max: u64) -> Result<bool, SqlError> {
+        let (block, base) = Mfp::extract_from(unarranged(plan));
+        if let Some(stored) = Stored::of(base) {
+            let conditions = conditions(&self.planner.at_this_time(block));
+            return Ok(!conditions.is_empty()
+                && self.planner.access(stored, &conditions)?.rows <= rows_max);
+        }
+        let mut is_selective = has_bounded_rows(plan, &self.scope);
+        if matches!(
+            base,
+            Mir::Reduce { .. } | Mir::Barrier { .. } | Mir::Join { .. }
+        ) {
+            for input in base.children() {
+                is_selective = is_selective || self.is_selective(input, rows_max)?;
+            }
+        }
+        Ok(is_selective)
+    }
+
+    /// The rows of a pipeline; `None` if they take more work than so many rows should, or have an error.
+    pub fn few_rows(
+        &mut self,
+        rows_max: u64,
+        build: impl FnOnce(&mut Self) -> Result<Pipeline<'q>, SqlError>,
+    ) -> Result<Option<Arc<RowBuffer>>, SqlError> {
+        let rows = self.within_work(rows_max * WORK_PER_ROW, |query| {
+            let rows = build(query)?;
+            query.gathered(query.ensure_consolidated(rows)?)
+        });
+        Ok(match optional_result(rows)?.flatten() {
+            Some(Materialized::Memory(rows)) => Some(rows),
+            Some(Materialized::Disk(_)) | None => None,
+        })
     }
 
     /// See [`Restriction::known_keys`].
@@ -201,7 +281,7 @@ impl<'q> Query<'q> {
     }
 
     /// Whether the plan names no relation on another node.
-    fn is_local(&self, plan: &Mir) -> bool {
+    pub fn is_local(&self, plan: &Mir) -> bool {
         (plan.depends_on().into_iter()).all(|id| !self.env.relations.is_remote(id))
     }
 

@@ -127,7 +127,7 @@ impl<'q> Query<'q> {
         }
         let bound = filter.iter().filter_map(|e| with_values(e, &values));
         let bound = Mfp::identity(classes.types.len()).filter(bound);
-        let mut only = Restriction::NONE;
+        let mut only = self.restriction_by_marks(inputs, classes, &filter)?;
         for condition in conditions(&self.planner.at_this_time(bound)) {
             if !is_constant(&condition) {
                 only.push_condition(condition);

@@ -1,12 +1,16 @@
 //! How clients log in: authentication rules, and the tokens that HTTP clients show in place of a
 //! password. Passwords themselves are in [`super::access::RoleDetails`].
 
+mod stored;
+
 use crate::Catalog;
 use repr::GlobalId;
 use repr::{DatabaseId, Network, RoleId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+pub const DEFAULT_ROLE_CLAIM: &str = "role";
 
 /// The rules and tokens of an environment.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -43,6 +47,7 @@ pub enum ClientOrigin {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "stored::Method", into = "stored::Method")]
 pub enum Method {
     Trust,
     /// The role's password, or over HTTP one of its tokens.
@@ -56,16 +61,74 @@ pub enum Method {
     Jwt(Arc<JwtOptions>),
 }
 
-/// The tokens that a rule accepts.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// The tokens that a rule accepts, and the limits of their holders.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct JwtOptions {
     pub issuer: String,
-    pub audience: String,
+    /// `None`: tokens must not name an audience.
+    pub audience: Option<String>,
     pub keys: JwtKeys,
+    /// Each of these claims must have one of its values.
+    pub required_claims: BTreeMap<String, Vec<String>>,
+    /// The claim that chooses among the rule's role and its members.
+    pub role_claim: Option<String>,
+    pub allows_nologin: bool,
+    /// If set, users can only call the functions of these schemas.
+    pub function_schemas: Option<Vec<String>>,
+    pub limits: SubjectLimits,
+}
+
+/// The limits of one user of a rule on one node. 0 sets no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct SubjectLimits {
+    /// HTTP requests at once.
+    pub requests: u32,
+    /// Sockets, event streams and Postgres connections.
+    pub sessions: u32,
+    pub subscriptions: u32,
+    /// Processor time in the long run, in percent of one core.
+    pub cpu_percent: u32,
+}
+
+impl SubjectLimits {
+    /// Rules without limits of their own store none, so these values are part of their meaning.
+    pub const DEFAULT: SubjectLimits = SubjectLimits {
+        requests: 50,
+        sessions: 100,
+        subscriptions: 2_000,
+        cpu_percent: 25,
+    };
+}
+
+impl JwtOptions {
+    /// The defaults of all further options.
+    pub fn new(issuer: String, audience: Option<String>, keys: JwtKeys) -> JwtOptions {
+        JwtOptions {
+            issuer,
+            audience,
+            keys,
+            required_claims: BTreeMap::new(),
+            role_claim: Some(DEFAULT_ROLE_CLAIM.to_owned()),
+            allows_nologin: false,
+            function_schemas: None,
+            limits: SubjectLimits::DEFAULT,
+        }
+    }
+
+    /// Whether feature level 3 can store these options.
+    pub fn is_of_level_3(&self) -> bool {
+        self.audience.is_some()
+            && *self
+                == JwtOptions::new(
+                    self.issuer.clone(),
+                    self.audience.clone(),
+                    self.keys.clone(),
+                )
+    }
 }
 
 /// The source of the keys that verify tokens.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum JwtKeys {
     /// The issuer's OpenID configuration names the key set.
     Discovered,
@@ -111,6 +174,10 @@ pub struct AccessToken {
 impl Logins {
     pub fn is_empty(&self) -> bool {
         *self == Logins::default()
+    }
+
+    pub fn has_jwt_rule(&self) -> bool {
+        self.rules.values().any(|rule| rule.jwt().is_some())
     }
 
     pub fn tokens_of(&self, role: RoleId) -> impl Iterator<Item = (&TokenHash, &AccessToken)> {

@@ -34,6 +34,7 @@ pub mod join_implementation;
 pub mod join_order;
 mod late_dimensions;
 mod left_join_chains;
+mod needless_guards;
 mod null_safe_joins;
 mod or_joins;
 mod panes;

@@ -85,6 +85,8 @@ pub enum Cause {
     Unanswered,
     /// Another transaction has changed this table.
     Conflict(crate::ShardId),
+    /// The same request may succeed after so many seconds.
+    RetryAfter(u32),
 }
 
 /// The names that an error about a constraint gives.

@@ -24,6 +24,8 @@ use repr::{SqlError, SqlType};
 /// is ever NULL.
 pub(super) struct SubqueryGuard {
     conditions: Vec<ScalarExpr>,
+    /// The positions of those that only a correlated subquery needs.
+    of_alternatives: Vec<usize>,
 }
 
 impl SubqueryGuard {
@@ -31,6 +33,7 @@ impl SubqueryGuard {
     pub(super) fn inside(guard: Option<usize>) -> SubqueryGuard {
         SubqueryGuard {
             conditions: Vec::from_iter(guard.map(ScalarExpr::Column)),
+            of_alternatives: vec![],
         }
     }
 
@@ -45,16 +48,29 @@ impl SubqueryGuard {
         self.conditions.push(condition);
     }
 
+    /// Declares that the last condition is that of an arm of OR which tests a protected row. Some hidden
+    /// row nearly always passes it, so a subquery that reads no row is computed without it. Its value is
+    /// then known before the rows are read, and lets an index find them.
+    pub(super) fn mark_alternative(&mut self) {
+        self.of_alternatives.push(self.conditions.len() - 1);
+    }
+
     pub(super) fn truncate(&mut self, len: usize) {
         self.conditions.truncate(len);
+        self.of_alternatives.retain(|at| *at < len);
     }
 
     /// Whether a row has to evaluate the subquery; `None` if all may.
     pub(super) fn of(&self, subquery: &Hir) -> Result<Option<ScalarExpr>, SqlError> {
-        // The guard is a copy of its conditions, which would repeat their calls.
-        let (calling, conditions): (Vec<_>, Vec<_>) =
-            self.conditions.iter().cloned().partition(expr_asks);
         let has_calls = calls_routines(subquery);
+        let is_needed = |at: &usize| {
+            has_calls || !self.of_alternatives.contains(at) || subquery.is_correlated()
+        };
+        let needed = (0..self.len())
+            .filter(is_needed)
+            .map(|at| self.conditions[at].clone());
+        // The guard is a copy of its conditions, which would repeat their calls.
+        let (calling, conditions): (Vec<_>, Vec<_>) = needed.partition(expr_asks);
         if has_calls && !calling.is_empty() {
             return Err(SqlError::unsupported(
                 "a volatile function in a subquery whose condition calls another one",

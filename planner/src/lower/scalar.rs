@@ -27,10 +27,15 @@ use super::{
     union,
 };
 use crate::hir::{ColumnRef, Hir, HirScalar};
+use crate::mir::expr;
 use crate::mir::expr::filtered;
 use plan::scalar::Unmaterializable;
 use plan::{AggregateExpr, AggregateFunc, Func, Mir, ScalarExpr};
 use repr::{Datum, SqlError, SqlState, SqlType};
+
+fn reads_row(scalar: &HirScalar) -> bool {
+    scalar.any(&mut |part| matches!(part, HirScalar::Column(_)))
+}
 
 impl Lower {
     /// Lowers a scalar over `input`, whose first columns are the outer keys. Columns for subqueries
@@ -81,9 +86,13 @@ impl Lower {
                 let last = test.and_then(|_| args.iter().rposition(HirScalar::has_subquery));
                 let mut lowered = vec![];
                 for (i, arg) in args.into_iter().enumerate() {
+                    let tests_row = self.is_protected && expr::is_or(func) && reads_row(&arg);
                     lowered.push(self.folded_scalar(arg, input, outer, guard)?);
                     if let Some(test) = test.filter(|_| Some(i) < last) {
                         guard.push(test, &lowered[i]);
+                        if tests_row {
+                            guard.mark_alternative();
+                        }
                     }
                 }
                 guard.truncate(around);

@@ -133,6 +133,8 @@ pub struct SubscribePlan {
     /// rows. Changes are not sorted by it.
     pub order_by: Vec<plan::mir::ColumnOrder>,
     pub envelope: Option<Envelope>,
+    /// If `order_by` lacks a term: `mir` with further columns, and the whole order over these.
+    pub with_sort_keys: Option<(Mir, Vec<plan::mir::ColumnOrder>)>,
     pub snapshot: bool,
     pub progress: bool,
     /// Progress rows have a token in a further column.

@@ -64,6 +64,8 @@ pub(crate) struct Inlining {
     pub is_maintained: Cell<bool>,
     /// The number of routines that were planned for the outermost call.
     pub routines: Rc<Cell<usize>>,
+    /// Whether the rows of a routine that may have an order were planned without it.
+    pub has_dropped_order: Rc<Cell<bool>>,
 }
 
 impl Inlining {

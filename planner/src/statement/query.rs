@@ -229,7 +229,12 @@ pub(super) fn plan_subscribe(
         if subscribe.as_of.is_some() || resume.is_some() {
             read_at_any_time(planner);
         }
-        let (mir, desc, order_by) = subscribed(scx.session, planner, &subscribe.relation)?;
+        let Subscribed {
+            mir,
+            desc,
+            order_by,
+            with_sort_keys,
+        } = subscribed(scx.session, planner, &subscribe.relation)?;
         let as_of = as_of(planner, subscribe.as_of.as_ref())?;
         let up_to = subscribe
             .up_to
@@ -245,6 +250,7 @@ pub(super) fn plan_subscribe(
             mir,
             desc,
             order_by,
+            with_sort_keys,
             snapshot: snapshot && resume.is_none(),
             progress: progress || is_resumable,
             is_resumable,
@@ -260,17 +266,26 @@ pub(super) fn plan_subscribe(
             read_at_any_time(planner);
             subscribed(scx.session, planner, &subscribe.relation)
         });
-        plan.unconstrained = again.ok().map(|(mir, ..)| mir);
+        plan.unconstrained = again.ok().map(|again| again.mir);
     }
     Ok(plan)
+}
+
+/// See the fields of [`SubscribePlan`].
+struct Subscribed {
+    mir: plan::Mir,
+    desc: repr::RelationDesc,
+    order_by: Vec<ColumnOrder>,
+    with_sort_keys: Option<(plan::Mir, Vec<ColumnOrder>)>,
 }
 
 fn subscribed(
     session: &SessionView<'_>,
     planner: &QueryContext<'_>,
     relation: &SubscribeRelation,
-) -> Result<(plan::Mir, repr::RelationDesc, Vec<ColumnOrder>), SqlError> {
+) -> Result<Subscribed, SqlError> {
     planner.inlining.is_maintained.set(true);
+    let mut with_sort_keys = None;
     let (hir, desc, order_by) = match relation {
         SubscribeRelation::Name(name) => {
             let name = Name::new(name)?;
@@ -282,13 +297,31 @@ fn subscribed(
         }
         SubscribeRelation::Query(query) => {
             let (hir, mut scope) = query::ordered_relation(planner, query)?;
-            let order = std::mem::take(&mut scope.order).into_iter();
+            let order = std::mem::take(&mut scope.order);
+            if order
+                .iter()
+                .any(|key| key.column >= scope.named_columns().arity())
+            {
+                with_sort_keys = Some((lower(hir.clone())?, order.clone()));
+            } else if order.is_empty()
+                && planner.inlining.has_dropped_order.get()
+                && let Ok((hir, scope)) = query::relation_in_order(planner, query)
+                && !scope.order.is_empty()
+            {
+                with_sort_keys = Some((lower(hir)?, scope.order));
+            }
+            let order = order.into_iter();
             let (hir, desc) = query::without_sort_keys((hir, scope));
             let order_by = order.take_while(|key| key.column < desc.arity()).collect();
             (hir, desc, order_by)
         }
     };
-    Ok((lower(hir)?, desc, order_by))
+    Ok(Subscribed {
+        mir: lower(hir)?,
+        desc,
+        order_by,
+        with_sort_keys,
+    })
 }
 
 pub(super) fn explain(

@@ -42,7 +42,7 @@ pub use clock::{Clock, Instant, RealClock, after, within};
 pub use disk::{Disk, DiskFile, DiskLock, OpenMode, RealDisk};
 pub use memory::Memory;
 pub use panics::log_caught_panics_once;
-pub use processor::measure_cpu_seconds;
+pub use processor::{measure_cpu_seconds, thread_cpu_time};
 pub use rng::{RealRng, Rng};
 pub use skew::{ClockOrderError, SkewedClock};
 pub use spawn::{

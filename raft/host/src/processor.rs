@@ -3,6 +3,7 @@
 use crate::metrics::counter_f64;
 use rustix::time::{ClockId, clock_gettime};
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 /// Seconds that all threads have run, in user and kernel mode. Also updates the metric.
 pub fn measure_cpu_seconds() -> f64 {
@@ -17,4 +18,10 @@ pub fn measure_cpu_seconds() -> f64 {
     let _update = UPDATE.lock().unwrap_or_else(PoisonError::into_inner);
     total.inc_by((seconds - total.get()).max(0.0));
     seconds
+}
+
+/// The time that the calling thread has run.
+pub fn thread_cpu_time() -> Duration {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec as u32)
 }

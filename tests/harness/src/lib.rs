@@ -16,11 +16,13 @@
 pub mod answer;
 pub mod certificates;
 pub mod files;
+pub mod http;
 pub mod jwt;
 pub mod kafka;
 pub mod live;
 pub mod mariadb;
 pub mod mesh;
+pub mod pages;
 pub mod postgres;
 pub mod privileges;
 mod process;

@@ -35,6 +35,7 @@ pub struct SqlFailure {
     pub code: String,
     pub message: String,
     pub detail: Option<String>,
+    pub hint: Option<String>,
 }
 
 /// The sum of a subscription's changes.
@@ -46,7 +47,7 @@ impl RowCounts {
     /// If a row is removed that is not there.
     pub fn apply(&mut self, mut changes: Vec<Change>) -> Result<(), LiveError> {
         changes.sort_by_key(|change| change.diff < 0);
-        for Change { diff, row } in changes {
+        for Change { diff, row, .. } in changes {
             let mut entry = match self.0.entry(row) {
                 Entry::Occupied(entry) => entry,
                 Entry::Vacant(entry) => entry.insert_entry(0),
@@ -81,6 +82,7 @@ impl RowCounts {
 pub struct Change {
     pub diff: i64,
     pub row: TextRow,
+    pub key: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -179,9 +181,17 @@ impl LiveClient {
 
     /// Starts queries with their parameters. Their ids count up from 0.
     pub async fn subscribe(&mut self, queries: &[(&str, Value)]) -> Result<(), LiveError> {
+        let requests = queries
+            .iter()
+            .map(|(query, params)| json!({ "query": query, "params": params }));
+        self.subscribe_with(requests.collect()).await
+    }
+
+    /// The same for requests with any fields but their ids.
+    pub async fn subscribe_with(&mut self, fields: Vec<Value>) -> Result<(), LiveError> {
         let mut requests = vec![];
-        for (query, params) in queries {
-            let request = json!({ "id": self.next_id, "query": query, "params": params });
+        for mut request in fields {
+            request["id"] = self.next_id.into();
             requests.push(request.clone());
             self.subscriptions.insert(
                 self.next_id,

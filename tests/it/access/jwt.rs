@@ -72,6 +72,10 @@ fn only_valid_tokens_log_in() {
         for (token, expected) in [
             (token(7), "app_user 7"),
             (
+                signed(&claims_with("groups", vec!["0".repeat(36); 200])),
+                "app_user 7",
+            ),
+            (
                 signed(&claims_with("aud", json!(["other", "app"]))),
                 "app_user 7",
             ),
@@ -88,8 +92,8 @@ fn only_valid_tokens_log_in() {
             (signed(&claims_with("aud", "other")), "issuer and audience"),
             (signed(&claims_with("iss", "other")), "issuer and audience"),
             (
-                signed(&claims_with("padding", "x".repeat(10_000))),
-                "more than 8192",
+                signed(&claims_with("padding", "x".repeat(30_000))),
+                "more than 32768",
             ),
             (signed_with_secret(&claims(7), b"a guess"), "signature"),
             (
@@ -210,7 +214,8 @@ fn public_keys_verify_only_their_own_algorithm() {
 fn a_public_value_is_refused_as_a_key() {
     run(async {
         let (node, sql) = start().await;
-        let pem = include_str!("../../data/certificates/root.crt");
+        // The point in this certificate has an unknown format, so it is no key.
+        let pem = &include_str!("../../data/certificates/root.crt").replacen("QgAE", "QgAF", 1);
         let x5c: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
         for value in [
             format!("'{pem}'"),

@@ -252,6 +252,11 @@ fn materialized_views_have_policies_of_their_own() {
         }
         let shown = column(&admin, "show create materialized view totals").await;
         assert!(shown.contains("WITH (row_security=true) AS"), "{shown}");
+        // pg_dump writes these options, but no ENABLE for a materialized view.
+        all(&admin, &["create materialized view late with (row_security = false) as select team from totals", "alter materialized view late enable row level security"]).await;
+        let options =
+            "select reloptions from pg_class where relname in ('totals', 'late') group by 1";
+        assert_eq!(column(&admin, options).await, "{row_security=true}");
         assert_eq!(
             admin.state("create policy q on totals for delete").await,
             "42809"

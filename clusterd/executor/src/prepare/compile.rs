@@ -63,6 +63,8 @@ pub struct Skipped {
     pub exports: BTreeSet<GlobalId>,
     /// The tables whose uncommitted writes these lack, if that is the reason.
     pub written: BTreeSet<ShardId>,
+    /// Those of `exports` that hold errors, if that is the reason.
+    pub failed: BTreeSet<GlobalId>,
 }
 
 /// The queries of views and the keys of indexes, planned from the SQL in the catalog.
@@ -647,6 +649,7 @@ impl<'a> Compiler<'a> {
         oracle.hidden.clone_from(self.values.hidden);
         oracle.built = Some(self.values.built);
         oracle.skipped.clone_from(&self.skipped.exports);
+        oracle.shielded.clone_from(&self.skipped.failed);
         let check = plan_check(self.values.cancel);
         oracle.check = &check;
         let options = SelectOptions {

@@ -7,17 +7,21 @@ use super::relations::{GatewayRelations, ReadingSession};
 use super::run::{FETCHES_MAX, INLINE_ROWS};
 use super::view::TableView;
 use batch_executor::{
-    Alone, OutputSpec, PathChoice, ReadRecorder, ReadSet, Relations, is_out_of_work, out_of_work,
+    Alone, OutputSpec, PathChoice, ReadRecorder, ReadSet, Relations, TimeWindow, is_out_of_work,
+    out_of_work,
 };
+use catalog::Catalog;
 use optimizer::optimize::QueryInputs;
 use plan::Mir;
 use plan::eval::{self, Collections};
 use plan::memory::Pool;
 use plan::scalar::EvalCtx;
+use planner::mir::time::reads_time;
 use repr::error::Result;
-use repr::{Diff, Row};
+use repr::{Diff, Row, Timestamp};
 use session::adapter::Adapter;
 use session::registry::CancelHandle;
+use session::subject::Subject;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,8 +37,9 @@ pub(crate) struct QueryRunner {
     pub cancel: Arc<CancelHandle>,
     pub memory: Arc<Pool>,
     pub timeout: Option<Duration>,
-    /// Held while a long run waits for its turn, so that a connection has one place in that queue.
-    pub long_run: tokio::sync::Mutex<()>,
+    /// Held during a long run, so that a connection, or all those of a subject, have one place in that queue.
+    pub long_run: Arc<tokio::sync::Mutex<()>>,
+    pub subject: Option<Arc<Subject>>,
 }
 
 /// The rows that a run may read or join, before it fails with [`out_of_work`].
@@ -50,6 +55,8 @@ pub(crate) struct RecordedQuery<'a> {
     pub mir: &'a Mir,
     pub inputs: &'a QueryInputs,
     pub view: &'a TableView,
+    /// Names the dataflows of the arrangements.
+    pub catalog: &'a Catalog,
     pub ctx: &'a EvalCtx,
     pub work: WorkLimit,
     pub bytes_max: usize,
@@ -60,12 +67,14 @@ pub(crate) struct RecordedRows {
     pub rows: Vec<(Row, Diff)>,
     pub reads: ReadSet,
     pub rows_read: u64,
+    /// The time at which the result may change although no row does.
+    pub valid_until: Option<Timestamp>,
 }
 
 impl QueryRunner {
     /// Like a statement, a run is first tried with little work on the thread of its task.
     pub async fn run(&self, query: RecordedQuery<'_>) -> Result<RecordedRows> {
-        let (catalog, ts) = (query.view.state.catalog(), query.view.ts);
+        let (catalog, ts) = (query.catalog, query.view.ts);
         let context = PeekContext {
             adapter: &self.adapter,
             memory: &self.memory,
@@ -82,6 +91,9 @@ impl QueryRunner {
                 self.evaluate(query, &arranged, true)
             } else {
                 let _place = self.long_run.lock().await;
+                if let Some(subject) = &self.subject {
+                    subject.turn().await;
+                }
                 let _turn = self
                     .adapter
                     .subscriptions()
@@ -141,10 +153,17 @@ impl QueryRunner {
             mir,
             inputs,
             view,
+            catalog: _,
             ctx,
             work,
             bytes_max,
         } = query;
+        let timed = reads_time(mir)
+            .then(|| TimeWindow::open(mir, view.ts, ctx))
+            .flatten();
+        let (window, mir) = timed
+            .as_ref()
+            .map_or((None, mir), |(window, widened)| (Some(window), widened));
         let _running = self.cancel.running(self.timeout);
         let (check, budget) = (|| self.cancel.check(), ANY_ANSWER);
         let session = ReadingSession {
@@ -166,7 +185,7 @@ impl QueryRunner {
                             .sum::<Result<u64>>()?
             }
         };
-        let recorder = ReadRecorder::new(&relations, ctx);
+        let recorder = ReadRecorder::new(&relations, ctx, window);
         let env = batch_executor::Env {
             relations: &recorder,
             ctx,
@@ -179,8 +198,7 @@ impl QueryRunner {
             },
             threads: &Alone,
             time: Some(view.ts),
-            // A scan of a small table would be cheaper now, but every later write would hit it.
-            paths: PathChoice::Indexes,
+            paths: PathChoice::Narrowest,
         };
         let rows = plan::interruptible(Arc::clone(&self.cancel) as _, || {
             batch_executor::run(mir, OutputSpec::default(), &env)
@@ -189,6 +207,7 @@ impl QueryRunner {
             rows: rows?.in_memory()?,
             rows_read: recorder.rows(),
             reads: recorder.finish(mir),
+            valid_until: window.map(TimeWindow::valid_until),
         })
     }
 }

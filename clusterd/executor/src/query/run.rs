@@ -222,7 +222,13 @@ impl QueryRun<'_> {
                 },
                 check: &check,
             },
-            threads: attempt.adapter.helpers(),
+            threads: match attempt
+                .subject()
+                .is_some_and(|of| of.is_limited_to_one_core())
+            {
+                true => &batch_executor::Alone,
+                false => attempt.adapter.helpers(),
+            },
             time,
             paths: attempt.context.settings.path_choice(),
         };

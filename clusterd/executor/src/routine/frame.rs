@@ -267,9 +267,12 @@ impl Frame {
         // The conflict may also be due to an assumption that is not validated yet.
         let runs_again = attempt.may_restart() || needs_validation(attempt);
         let is_cancel = error.sqlstate == SqlState::QUERY_CANCELED;
+        // A handler would get a new timeout, which a user with a JWT must not raise.
+        let has_fixed_timeout =
+            attempt.context.is_of_server() || attempt.context.settings.has_claims();
         let may_catch = |error: &SqlError, condition| match condition {
             Condition::Others if fault_injection::Bug::HandlersCatchConflicts.is_active() => true,
-            _ if is_cancel && attempt.context.is_of_server() => false,
+            _ if is_cancel && has_fixed_timeout => false,
             _ if error.fatal || error.is_conflict() && runs_again => false,
             Condition::Others => !error.is_conflict() && !is_outage(error),
             Condition::Sqlstate(_) => true,

@@ -3,7 +3,7 @@
 //!
 //! Usually a [`Follower`] computes them. Where that cannot go on, a dataflow of the subscription's
 //! own
-//! *bridges* the gap from the last progress: times that streams no longer have, the replacement of a
+//! *bridges* the gap from the last progress: times that streams no longer have, the replacement of a large
 //! view, a result that a query cannot hold. Once that dataflow has reached the present, a new
 //! follower takes over.
 
@@ -28,6 +28,7 @@ use session::statement::scan::TableScan;
 use session::statement::subscription::changes::Changes;
 use session::statement::subscription::switch::Stage;
 use session::statement::subscription::{Producer, SharedAdmission, Start};
+use session::subject::{SubjectPermit, metered};
 use session::task::OwnedTask;
 use state::State;
 use std::collections::BTreeSet;
@@ -56,6 +57,7 @@ pub(super) struct DriverConfig {
     pub interval: Interval,
     /// The relations in the statement.
     pub named: BTreeSet<GlobalId>,
+    pub _permit: Option<SubjectPermit>,
 }
 
 /// How a subscription begins.
@@ -109,6 +111,7 @@ impl DriverConfig {
             SubscribeQueue::for_client(adapter.memory().bytes_max()),
             oneshot::channel(),
         );
+        let subject = self.subscriber.subject().cloned();
         let mut driver = Driver {
             config: self,
             queue,
@@ -128,7 +131,11 @@ impl DriverConfig {
             queue: receiver,
             admission,
             cancel,
-            task: OwnedTask::spawn(adapter.host(), "subscription", Box::pin(work)),
+            task: OwnedTask::spawn(
+                adapter.host(),
+                "subscription",
+                Box::pin(metered(subject, Box::pin(work))),
+            ),
         }
     }
 
@@ -216,6 +223,12 @@ impl Driver {
         // An error among the initial rows ends the subscription, even if they are not wanted.
         let needs_rows = interval.with_snapshot || plan.may_fail();
         let mut started = follower.start(needs_rows.then_some(bytes_max)).await;
+        if let Err(Interruption::Failed(error)) = &started
+            && let Some(mut other) = Box::pin(follower.around_error(error, false)).await
+            && let Ok(first) = other.start(Some(bytes_max)).await
+        {
+            (follower, started) = (other, Ok(first));
+        }
         if let Ok(first) = &mut started {
             if !interval.with_snapshot {
                 *first = (vec![], None);
@@ -265,6 +278,9 @@ impl Driver {
                 .subscriber
                 .next_time(follower.upper(), || follower.first_hit())
                 .await;
+            if let Some(subject) = self.config.subscriber.subject() {
+                subject.turn().await;
+            }
             let until = follower.reach(self.before_end(time + 1) - 1).await?;
             if !follower.plan().is_current(self.latest().catalog()) {
                 return Err(Interruption::Outdated);
@@ -321,7 +337,14 @@ impl Driver {
         let mut permit = None;
         if plan.is_current(catalog) {
             match interruption {
-                Interruption::Failed(error) => return Err(error),
+                Interruption::Failed(error) => {
+                    let Some(mut other) = follower.around_error(&error, true).await else {
+                        return Err(error);
+                    };
+                    // A failure of the new follower's own rows comes with its next step.
+                    other.start(None).await.map_err(|_| error)?;
+                    return Ok(Source::Shared(other));
+                }
                 Interruption::Unavailable(error) if error.kind() == ErrorKind::OutOfMemory => {
                     permit = Some(self.config.subscriber.dataflow_permit()?);
                 }
@@ -332,7 +355,11 @@ impl Driver {
                 .stage(&plan, self.rest(), BTreeSet::new())?
                 .dependencies;
             dependencies.check(catalog)?;
-            if dependencies.next_switch(catalog).is_none() {
+            if let Some(switch) = dependencies.next_switch(catalog) {
+                if let Some(follower) = self.follow_switch(follower, switch, &state).await {
+                    return Ok(Source::Shared(follower));
+                }
+            } else {
                 // The old streams are still right, and the new plan may not be readable before now.
                 // If this fails, the bridge computes the rest.
                 let exists = dependencies.check_relations_exist(catalog);
@@ -351,6 +378,46 @@ impl Driver {
         self.bridge(plan, self.rest(), permit).await
     }
 
+    /// Queues the changes up to a switch and the difference at it, if the results before and after it are
+    /// cheap to compute. Otherwise a bridge has to compute what is left.
+    async fn follow_switch(
+        &mut self,
+        mut old: Follower,
+        switch: Timestamp,
+        state: &State,
+    ) -> Option<Follower> {
+        let plan = self
+            .current_plan(old.plan(), state)
+            .filter(|plan| plan.since <= switch)?;
+        if self.upper > switch
+            || self.before_end(switch + 1) <= switch
+            || self.config.stages.has_outdated_plan
+        {
+            return None;
+        }
+        old.outlast_plan_until(switch);
+        old.reach(switch - 1).await.ok()?;
+        self.forward(&mut old, switch)
+            .await
+            .ok()
+            .filter(|()| self.upper == switch)?;
+        let removed = old.cheap_rows().await.ok()?;
+        let mut new = Follower::new(&self.config.subscriber, &plan, vec![], switch);
+        let mut rows = new.cheap_rows().await.ok()?;
+        new.start(None).await.ok()?;
+        rows.extend(removed.into_iter().map(|(row, count)| (row, -count)));
+        let (changes, _memory) = new.consolidated(rows).ok()?;
+        self.config.admission.lock().renew(state.catalog()).ok()?;
+        self.push(
+            changes
+                .into_iter()
+                .map(|(row, diff)| (switch, row, diff))
+                .collect(),
+            Some(switch + 1),
+        );
+        Some(new)
+    }
+
     async fn bridge(
         &self,
         plan: Arc<SharedPlan>,
@@ -358,6 +425,13 @@ impl Driver {
         permit: Option<DataflowPermit>,
     ) -> Result<Source> {
         let state = self.latest();
+        self.config
+            .subscriber
+            .adapter()
+            .subscriptions()
+            .metrics
+            .bridges
+            .inc();
         // The dataflow of a replaced view stays readable up to the switch. Other views that have
         // lost theirs are computed from their tables.
         let mut skipped = plan.lost_arrangements(state.catalog());
@@ -437,6 +511,21 @@ impl Driver {
 
     /// A follower from the last progress on, if one can start there.
     async fn new_follower(&self, old: &Arc<SharedPlan>, state: &State) -> Option<Follower> {
+        let mut follower = Follower::new(
+            &self.config.subscriber,
+            &self.current_plan(old, state)?,
+            vec![],
+            self.upper - 1,
+        );
+        follower.start(None).await.ok()?;
+        Some(follower)
+    }
+
+    /// The plan for the catalog of `state`, if a follower can run it.
+    fn current_plan(&self, old: &Arc<SharedPlan>, state: &State) -> Option<Arc<SharedPlan>> {
+        if old.is_current(state.catalog()) {
+            return Some(Arc::clone(old));
+        }
         let DriverConfig {
             subscriber,
             stages,
@@ -444,27 +533,16 @@ impl Driver {
             named,
             ..
         } = &self.config;
-        let plan = if old.is_current(state.catalog()) {
-            Arc::clone(old)
-        } else {
-            let plan = || {
-                let definition = Definition {
-                    named: named.clone(),
-                    is_plain: old.definition.is_plain,
-                    ..stages.definition(state.catalog())?
-                };
-                SharedPlan::new(definition, *execution, subscriber.adapter(), state)
+        let plan = || {
+            let definition = Definition {
+                named: named.clone(),
+                is_plain: old.definition.is_plain,
+                ..stages.definition(state.catalog())?
             };
-            Arc::new(
-                subscriber
-                    .plan(plan)
-                    .ok()?
-                    .filter(|plan| plan.reason_for_dataflow().is_none())?,
-            )
+            SharedPlan::new(definition, *execution, subscriber.adapter(), state)
         };
-        let mut follower = Follower::new(subscriber, &plan, vec![], self.upper - 1);
-        follower.start(None).await.ok()?;
-        Some(follower)
+        let plan = subscriber.plan(plan).ok()??;
+        plan.reason_for_dataflow().is_none().then(|| Arc::new(plan))
     }
 
     /// Names the view that holds an error, unless the role may not see its message.

@@ -10,18 +10,24 @@
 //! ```
 //!
 //! A delta is right if the query is linear in that input and no other input was hit, because then
-//! Q(A + a, B) = Q(A, B) + Q(a, B). A follower whose refreshes become costly changes to a dataflow.
+//! Q(A + a, B) = Q(A, B) + Q(a, B). A query that compares the time is also hit when
+//! that [passes a bound](batch_executor::TimeWindow).
+//!
+//! A follower whose refreshes become costly changes to a dataflow. If its role may have none, it is *paced*:
+//! it goes on with larger refreshes, and rests after each.
 
 use super::definition::{Definition, Interval};
 use super::shared_plan::{SharedPlan, is_get};
 use super::small_delta::{self, DeltaInputs, SharedRows};
 use super::subscriber::Subscriber;
 use crate::prepare::block_in_place_if;
+use crate::query::failed_views::is_of_expression;
+use crate::query::missing_index::missing_index;
 use crate::query::recorded::{RecordedQuery, RecordedRows, WorkLimit};
 use crate::query::view::TableView;
 use batch_executor::{KeyRange, ReadSet, filtered_ranges, is_out_of_work, out_of_work};
 use fault_injection::Bug;
-use host::BoxFuture;
+use host::{BoxFuture, Instant, within};
 use optimizer::optimize::{QueryInputs, bind_mir};
 use plan::Mir;
 use plan::memory::Reservation;
@@ -30,10 +36,16 @@ use session::adapter::subscriptions::{Digest, SharedStep, Step, Stream, Watch, d
 use session::statement::output::RESULT_BYTES_MAX;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A dataflow takes over if one run of a refresh handles more rows, or the refreshes of a second.
 const REFRESH_ROWS_MAX: u64 = 10_000;
 const REFRESH_ROWS_PER_SECOND_MAX: u64 = 100_000;
+/// The same limits for a paced follower, which fails beyond them.
+const PACED_ROWS_MAX: u64 = 250_000;
+const PACED_ROWS_PER_SECOND_MAX: u64 = 500_000;
+/// An equal follower that takes longer for a step may be waiting for the turn of its subject.
+const SHARED_STEP_WITHIN: Duration = Duration::from_secs(1);
 /// A delta may handle so many further rows for each change.
 const DELTA_ROWS_PER_CHANGE: u64 = 16;
 /// Deltas only add ranges. After so many, a refresh drops those that are no longer needed.
@@ -80,17 +92,29 @@ pub(super) enum Timestamps {
     Merged,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Method {
+    Runs,
+    /// The next refresh should wait until this time.
+    Paced(Option<Instant>),
+    Dataflow,
+}
+
 pub(super) struct Follower {
     subscriber: Arc<Subscriber>,
     plan: Arc<SharedPlan>,
     params: Vec<(Row, SqlType)>,
     /// One for each input of the plan, or one for the dataflow.
     watches: Vec<Watch>,
-    has_dataflow: bool,
+    method: Method,
+    /// See [`Step::valid_until`].
+    valid_until: Option<Timestamp>,
     /// The changes before this time have been returned.
     upper: Timestamp,
     shared: Arc<SharedStep>,
     added_ranges: usize,
+    /// Before this time, the plan may run although it is outdated.
+    switch: Timestamp,
     /// A second, and the rows that refreshes have read in it.
     refreshed: (u64, u64),
     /// Valid while all steps are this follower's own deltas of one input.
@@ -120,9 +144,11 @@ impl Follower {
             plan: Arc::clone(plan),
             params,
             watches: vec![],
-            has_dataflow: false,
+            method: Method::Runs,
+            valid_until: None,
             upper: as_of + 1,
             added_ranges: 0,
+            switch: 0,
             refreshed: (0, 0),
             partners: None,
         }
@@ -144,31 +170,48 @@ impl Follower {
             .map(|input| plan.stream(input, self.subscriber.adapter(), self.stream_time()))
             .collect::<Result<Vec<_>, _>>()?;
         let mir = bind_mir(&plan.mir, &self.params);
-        let first =
-            if bytes_max.is_none() && (plan.is_row_by_row() || plan.needs_dataflow.is_some()) {
-                let reads = plan
-                    .inputs
-                    .iter()
-                    .map(|input| (input.id, filtered_ranges(&mir, input.id, &plan.ctx)));
-                RecordedRows {
-                    rows: vec![],
-                    reads: reads.collect(),
-                    rows_read: 0,
-                }
-            } else {
-                self.subscriber
-                    .adapter()
-                    .subscriptions()
-                    .metrics
-                    .starts
-                    .inc();
-                self.run(&mir, &plan.indexes, as_of, WorkLimit::Linear, bytes_max)
-                    .await?
-            };
         let always_refreshes = plan.inputs.iter().all(|input| input.delta.is_none());
-        if plan.needs_dataflow.is_some() || always_refreshes && first.rows_read > REFRESH_ROWS_MAX {
-            self.use_dataflow()?;
+        let first = if bytes_max.is_none()
+            && (plan.is_row_by_row() || plan.needs_dataflow.is_some())
+        {
+            let reads = plan
+                .inputs
+                .iter()
+                .map(|input| (input.id, filtered_ranges(&mir, input.id, &plan.ctx)));
+            RecordedRows {
+                rows: vec![],
+                reads: reads.collect(),
+                rows_read: 0,
+                valid_until: None,
+            }
         } else {
+            self.subscriber
+                .adapter()
+                .subscriptions()
+                .metrics
+                .starts
+                .inc();
+            // A query that will be refused need not run to its end.
+            let is_limited = always_refreshes && self.subscriber.dataflow_permit().is_err();
+            let work = if is_limited {
+                WorkLimit::Rows(PACED_ROWS_MAX)
+            } else {
+                WorkLimit::Linear
+            };
+            match self.run(&mir, &plan.indexes, as_of, work, bytes_max).await {
+                Err(Interruption::Unavailable(error)) if is_limited && is_out_of_work(&error) => {
+                    return Err(self.too_costly());
+                }
+                first => first?,
+            }
+        };
+        if plan.needs_dataflow.is_some() {
+            self.use_dataflow()?;
+        } else if always_refreshes && first.rows_read > REFRESH_ROWS_MAX {
+            self.leave_cheap_runs()?;
+        }
+        if self.method != Method::Dataflow {
+            self.valid_until = first.valid_until;
             let watch = |(stream, ranges)| {
                 Watch::new(
                     stream,
@@ -201,7 +244,61 @@ impl Follower {
     }
 
     pub fn first_hit(&self) -> Option<Timestamp> {
-        self.watches.iter().filter_map(Watch::first_hit).min()
+        self.watches
+            .iter()
+            .filter_map(Watch::first_hit)
+            .chain(self.valid_until)
+            .min()
+    }
+
+    /// The time before which a paced follower should take no step, if it has a hit.
+    pub fn rests_until(&self) -> Option<Instant> {
+        match self.method {
+            Method::Paced(until) => until.filter(|_| self.first_hit().is_some()),
+            Method::Runs | Method::Dataflow => None,
+        }
+    }
+
+    /// A follower from the same time on that does not read the views with this error, if there can be one.
+    /// It has not started. `may_be_gone`: the views may have recovered since.
+    pub async fn around_error(&self, error: &SqlError, may_be_gone: bool) -> Option<Follower> {
+        let (plan, adapter) = (&self.plan, self.subscriber.adapter());
+        if !is_of_expression(error) {
+            return None;
+        }
+        let failed = plan.failed_views(adapter).await;
+        let failed = if failed.is_empty() && may_be_gone {
+            plan.maintained()
+        } else {
+            failed
+        };
+        let plan = self
+            .subscriber
+            .plan(|| plan.without(failed, adapter))
+            .ok()??;
+        Some(Follower::new(
+            &self.subscriber,
+            &plan,
+            self.params.clone(),
+            self.upper - 1,
+        ))
+    }
+
+    /// The rows that the steps so far add up to, if they are cheap to compute.
+    pub async fn cheap_rows(&self) -> Result<Rows, Interruption> {
+        let (mir, work) = (
+            bind_mir(&self.plan.mir, &self.params),
+            WorkLimit::Rows(PACED_ROWS_MAX),
+        );
+        Ok(self
+            .run(&mir, &self.plan.indexes, self.upper - 1, work, None)
+            .await?
+            .rows)
+    }
+
+    /// Lets the follower go on up to the switch of a view that it reads, which has the old rows until then.
+    pub fn outlast_plan_until(&mut self, switch: Timestamp) {
+        self.switch = switch;
     }
 
     /// Waits until this node and all streams have the changes through `time`. Returns the time
@@ -240,7 +337,7 @@ impl Follower {
             };
             match self.shared_step(first, end, timestamps).await {
                 Ok(step) => {
-                    self.upper = step.last + 1;
+                    (self.upper, self.valid_until) = (step.last + 1, step.valid_until);
                     for (watch, ranges) in self.watches.iter_mut().zip(&step.ranges) {
                         watch.advance(ranges, self.upper);
                     }
@@ -249,7 +346,7 @@ impl Follower {
                 Err(Interruption::Unavailable(error))
                     if is_out_of_work(&error) && !self.plan.is_row_by_row() =>
                 {
-                    self.use_dataflow()?;
+                    self.leave_cheap_runs()?;
                     self.reach(until - 1).await?;
                 }
                 Err(other) => return Err(other),
@@ -267,10 +364,24 @@ impl Follower {
         timestamps: Timestamps,
     ) -> BoxFuture<'_, Result<Arc<Step>, Interruption>> {
         Box::pin(async move {
-            if self.has_dataflow || Arc::strong_count(&self.shared) == 1 {
+            if self.method == Method::Dataflow || Arc::strong_count(&self.shared) == 1 {
                 return self.compute(first, end, timestamps).await.map(Arc::new);
             }
-            let mut last = Arc::clone(&self.shared).lock_owned().await;
+            let turn = Arc::clone(&self.shared).lock_owned();
+            let last = match self.subscriber.subject() {
+                Some(_) => {
+                    within(
+                        &*self.subscriber.adapter().host().clock,
+                        SHARED_STEP_WITHIN,
+                        turn,
+                    )
+                    .await
+                }
+                None => Some(turn.await),
+            };
+            let Some(mut last) = last else {
+                return self.compute(first, end, timestamps).await.map(Arc::new);
+            };
             if let Some(step) = last
                 .as_ref()
                 .filter(|step| step.first == first && step.last < end)
@@ -291,16 +402,19 @@ impl Follower {
         end: Timestamp,
         timestamps: Timestamps,
     ) -> Result<Step, Interruption> {
+        if self.valid_until.is_some() {
+            return self.refresh(first, end - 1, timestamps).await;
+        }
         let Some(hits) = self
             .watches
             .iter()
             .map(|watch| watch.hits(end))
             .collect::<Option<Vec<_>>>()
         else {
-            if timestamps == Timestamps::Each || self.has_dataflow {
+            if timestamps == Timestamps::Each || self.method == Method::Dataflow {
                 return Err(lagged());
             }
-            return self.refresh(first, end - 1).await;
+            return self.refresh(first, end - 1, timestamps).await;
         };
         let last = hits
             .iter()
@@ -314,7 +428,7 @@ impl Follower {
         let (input, hits) = changed.next().unwrap_or_default();
         let is_only_input = changed.next().is_none() || Bug::DeltaOverTwoInputs.is_active();
         let rows = hits.into_iter().map(|(_, row, diff)| (row, diff)).collect();
-        if self.has_dataflow {
+        if self.method == Method::Dataflow {
             return self.finish(
                 first,
                 last,
@@ -329,7 +443,7 @@ impl Follower {
             let ranges = self.with_ranges(delta.reads);
             return self.finish(first, last, delta.rows, ranges);
         }
-        self.refresh(first, last).await
+        self.refresh(first, last, timestamps).await
     }
 
     /// `None` if a refresh is needed.
@@ -370,6 +484,11 @@ impl Follower {
         match self.run(&mir, others, time, work, None).await {
             // The error may be that of a row which the query's own join order never looks at.
             Err(Interruption::Failed(_)) if !others.is_empty() => Ok(None),
+            Err(Interruption::Unavailable(error))
+                if is_out_of_work(&error) && self.method != Method::Runs =>
+            {
+                Ok(None)
+            }
             delta => delta.map(Some),
         }
     }
@@ -417,6 +536,7 @@ impl Follower {
             rows,
             reads,
             rows_read: 0,
+            valid_until: None,
         })
     }
 
@@ -453,7 +573,12 @@ impl Follower {
         Some(partners)
     }
 
-    async fn refresh(&mut self, first: Timestamp, last: Timestamp) -> Result<Step, Interruption> {
+    async fn refresh(
+        &mut self,
+        first: Timestamp,
+        last: Timestamp,
+        timestamps: Timestamps,
+    ) -> Result<Step, Interruption> {
         self.partners = None;
         let second = last / 1_000_000;
         let rows_read = if self.refreshed.0 == second {
@@ -461,7 +586,13 @@ impl Follower {
         } else {
             0
         };
-        if rows_read > REFRESH_ROWS_PER_SECOND_MAX {
+        let (rows_max, per_second_max) = match (self.method, timestamps) {
+            // Its rests keep it within the rate.
+            (Method::Paced(_), Timestamps::Merged) => (PACED_ROWS_MAX, u64::MAX),
+            (Method::Paced(_), Timestamps::Each) => (PACED_ROWS_MAX, PACED_ROWS_PER_SECOND_MAX),
+            (Method::Runs | Method::Dataflow, _) => (REFRESH_ROWS_MAX, REFRESH_ROWS_PER_SECOND_MAX),
+        };
+        if rows_read > per_second_max {
             return Err(Interruption::Unavailable(out_of_work()));
         }
         self.subscriber
@@ -472,7 +603,7 @@ impl Follower {
             .inc();
         let (mir, work) = (
             bind_mir(&self.plan.mir, &self.params),
-            WorkLimit::Rows(REFRESH_ROWS_MAX),
+            WorkLimit::Rows(rows_max),
         );
         let mut new = self.run(&mir, &self.plan.indexes, last, work, None).await?;
         let old = self
@@ -482,7 +613,53 @@ impl Follower {
             ((second, rows_read + new.rows_read + old.rows_read), 0);
         new.rows
             .extend(old.rows.into_iter().map(|(row, count)| (row, -count)));
-        self.finish(first, last, new.rows, self.by_input(new.reads))
+        if let Method::Paced(until) = &mut self.method {
+            let rest = Duration::from_micros(
+                (new.rows_read + old.rows_read) * 1_000_000 / PACED_ROWS_PER_SECOND_MAX,
+            );
+            *until = Some(self.subscriber.adapter().host().clock.now() + rest);
+        }
+        let step = self.finish(first, last, new.rows, self.by_input(new.reads))?;
+        Ok(Step {
+            valid_until: new.valid_until,
+            ..step
+        })
+    }
+
+    /// Changes to the next method for costly refreshes.
+    fn leave_cheap_runs(&mut self) -> Result<(), Interruption> {
+        if self.method != Method::Runs {
+            return Err(self.too_costly());
+        }
+        match self.use_dataflow() {
+            Err(Interruption::Failed(error))
+                if error.sqlstate == SqlState::CONFIGURATION_LIMIT_EXCEEDED =>
+            {
+                self.method = Method::Paced(None)
+            }
+            outcome => outcome?,
+        }
+        Ok(())
+    }
+
+    fn too_costly(&self) -> Interruption {
+        let (plan, state) = (&self.plan, self.subscriber.adapter().env().storage().view());
+        let hint = match missing_index(&bind_mir(&plan.mir, &self.params), &plan.indexes, &plan.ctx, &state) {
+            Some(statement) if self.subscriber.subject().is_some_and(|user| user.only_calls_functions()) => {
+tracing::warn!(index = statement, "a subscription to a function has ended, because it lacks an index");
+"The node's log names the index that it lacks.".to_owned()
+}
+Some(statement) => format!("Add the index that it lacks: {statement}."),
+            None => "Add a condition or a LIMIT that an index serves, or subscribe to a materialized view.".to_owned(),
+        };
+        let detail = format!(
+            "Without a dataflow, it may read {PACED_ROWS_MAX} rows for one change, and {PACED_ROWS_PER_SECOND_MAX} in a second."
+        );
+        let error = SqlError::new(
+            SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+            "the subscription reads too many rows",
+        );
+        Interruption::Failed(error.with_detail(detail).with_hint(hint))
     }
 
     /// Follows a dataflow of the query from now on. Equal followers share it.
@@ -520,7 +697,7 @@ impl Follower {
             self.upper,
             Arc::clone(&subscriber.wake),
         )];
-        self.has_dataflow = true;
+        (self.method, self.valid_until) = (Method::Dataflow, None);
         Ok(())
     }
 
@@ -537,9 +714,13 @@ impl Follower {
             ts,
             check_since: true,
         };
-        if !inputs.is_empty() && !self.plan.is_current(view.state.catalog()) {
-            return Err(Interruption::Outdated);
-        }
+        let catalog = match ts < self.switch {
+            true => &self.plan.definition.catalog,
+            false if inputs.is_empty() || self.plan.is_current(view.state.catalog()) => {
+                view.state.catalog()
+            }
+            false => return Err(Interruption::Outdated),
+        };
         let bytes_max = bytes_max.unwrap_or(RESULT_BYTES_MAX as usize);
         Ok(self
             .subscriber
@@ -548,6 +729,7 @@ impl Follower {
                 mir,
                 inputs,
                 view,
+                catalog,
                 ctx: &self.plan.ctx,
                 work,
                 bytes_max,
@@ -605,6 +787,7 @@ impl Follower {
             last,
             changes,
             ranges,
+            valid_until: None,
             memory,
         })
     }

@@ -6,11 +6,13 @@ use super::definition::Definition;
 use super::follower::{Follower, Interruption, Rows, Timestamps, sharing_key};
 use super::resume;
 use super::shared_plan::SharedPlan;
+use super::sorted;
 use super::subscriber::Subscriber;
 use crate::prepare::authorize::check_usage;
 use crate::prepare::params::{decode_params, named_params};
 use crate::prepare::settings::complete_params;
 use crate::prepare::{self, Sources};
+use crate::query::failed_views::is_of_expression;
 use batch_executor::is_out_of_work;
 use bytes::Bytes;
 use catalog::Catalog;
@@ -20,6 +22,7 @@ use plan::memory::Reservation;
 use plan::mir::ColumnOrder;
 use planner::Plan;
 use planner::plans::{Fingerprint, QueryPlan, ResumeToken, SubscribePlan};
+use planner::statement::rights::Needs;
 use repr::error::{ErrorKind, Result};
 use repr::{RelationDesc, Row, SqlError, SqlState, SqlType, Timestamp};
 use session::adapter::read_point::ReadPoint;
@@ -36,16 +39,19 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 /// The size of the first rows of a subscription, and of the memory for computing them.
 pub const FIRST_ROWS_BYTES_MAX: usize = 64 << 20;
 
-/// The plans that the sockets of a node use, by text, session settings, and versions of the catalog
-/// and of the usable indexes.
+/// The plans that the sockets of a node use, by text, session settings, versions of the catalog and of
+/// the usable indexes, and whether rows have sort keys.
 #[derive(Default)]
-pub struct LivePlans(WeakMap<(Arc<str>, [u64; 3]), LivePlan>);
+pub struct LivePlans(WeakMap<(Arc<str>, [u64; 4]), LivePlan>);
 
 pub struct LivePlan {
     pub text: Arc<str>,
     pub desc: RelationDesc,
     /// See [`SubscribePlan::order_by`].
     pub order_by: Vec<ColumnOrder>,
+    /// The order of [`LivePlan::sort_key`], over the columns of `shared`.
+    key_order: Vec<ColumnOrder>,
+    pub needs: Needs,
     shared: Arc<SharedPlan>,
     param_types: Vec<SqlType>,
     session_params: Option<Arc<SessionParams>>,
@@ -90,6 +96,7 @@ impl LivePlans {
         attempt: &mut Attempt<'_>,
         text: &Arc<str>,
         values: &[Option<Bytes>],
+        has_keys: bool,
         point: &ReadPoint,
     ) -> Result<BoundLiveQuery> {
         let catalog = point.state.catalog();
@@ -99,11 +106,12 @@ impl LivePlans {
                 attempt.context.plan_key(catalog),
                 catalog.version,
                 attempt.adapter.clusters().indexes_version(),
+                u64::from(has_keys),
             ],
         );
         let mut plan = match self.0.get(&key) {
             Some(plan) => plan,
-            None => match LivePlan::new(attempt, text, point, true)? {
+            None => match LivePlan::new(attempt, text, has_keys, point, true)? {
                 plan if plan.is_volatile => Arc::new(plan),
                 plan => self.0.get_or_insert(key, |_| true, || plan),
             },
@@ -122,12 +130,12 @@ impl LivePlans {
         let params = match complete_params(attempt, plan.session_params.as_ref(), &given) {
             Some(all) => all.to_vec(),
             None => {
-                plan = Arc::new(LivePlan::new(attempt, text, point, false)?);
+                plan = Arc::new(LivePlan::new(attempt, text, has_keys, point, false)?);
                 given.to_vec()
             }
         };
         let identity = resume::identity_of(
-            sharing_key(&plan.shared, &params),
+            digest(&(sharing_key(&plan.shared, &params), &plan.key_order)),
             &plan.desc,
             &attempt.context.settings,
         );
@@ -140,6 +148,11 @@ impl LivePlans {
 }
 
 impl LivePlan {
+    /// A text that sorts as the row does, if the client has asked for it and the query has an order.
+    pub fn sort_key(&self, row: &Row) -> Option<String> {
+        (!self.key_order.is_empty()).then(|| sorted::key_of(row, &self.key_order))
+    }
+
     /// The error of a view may quote rows that the role cannot see.
     fn redact(&self, interruption: Interruption) -> Interruption {
         let Interruption::Failed(error) = interruption else {
@@ -152,6 +165,7 @@ impl LivePlan {
     fn new(
         attempt: &Attempt<'_>,
         text: &Arc<str>,
+        has_keys: bool,
         point: &ReadPoint,
         lifts_values: bool,
     ) -> Result<LivePlan> {
@@ -165,13 +179,15 @@ impl LivePlan {
             point.state.catalog(),
             SessionParams::after(prepared.param_types.len()),
         );
+        let sorted = has_keys.then(|| sorted::with_whole_order(plan));
         let optimize = |values: &StatementValues<'_>| {
-            let definition = Definition::new(plan, catalog, values, |query| {
-                if lifts_values {
-                    session_params.lift(query, Lifted::Settings);
-                }
-                is_volatile |= values.put_into_subscription(query);
-            })?;
+            let definition =
+                Definition::new(sorted.as_ref().unwrap_or(plan), catalog, values, |query| {
+                    if lifts_values {
+                        session_params.lift(query, Lifted::Settings);
+                    }
+                    is_volatile |= values.put_into_subscription(query);
+                })?;
             check_usage(definition.cluster, values.view)?;
             SharedPlan::new(
                 definition,
@@ -197,6 +213,8 @@ impl LivePlan {
             text: Arc::clone(text),
             desc: plan.desc.clone(),
             order_by: plan.order_by.clone(),
+            key_order: sorted.map(|plan| plan.order_by).unwrap_or_default(),
+            needs: prepared.needs.clone(),
             shared: Arc::new(shared),
             param_types: prepared.param_types.clone(),
             session_params: (!session_params.is_empty()).then(|| Arc::new(session_params)),
@@ -238,7 +256,7 @@ impl LivePlan {
 }
 
 fn meaning(plan: &SubscribePlan) -> Digest {
-    digest(&(&plan.mir, &plan.desc))
+    digest(&(&plan.mir, &plan.desc, &plan.order_by, &plan.with_sort_keys))
 }
 
 /// The text as a SUBSCRIBE statement.
@@ -304,11 +322,14 @@ impl BoundLiveQuery {
                 }
             }
             let mut query = query_at(now);
-            let (rows, memory) = query
-                .follower
-                .start(Some(FIRST_ROWS_BYTES_MAX))
-                .await
-                .map_err(|why| explain_limit(self.plan.redact(why)))?;
+            let mut first = query.follower.start(Some(FIRST_ROWS_BYTES_MAX)).await;
+            if let Err(Interruption::Failed(error)) = &first
+                && let Some(other) = query.follower.around_error(error, false).await
+            {
+                query.follower = other;
+                first = query.follower.start(Some(FIRST_ROWS_BYTES_MAX)).await;
+            }
+            let (rows, memory) = first.map_err(|why| explain_limit(self.plan.redact(why)))?;
             Ok(Started {
                 query,
                 rows,
@@ -361,6 +382,16 @@ impl LiveQuery {
     /// The time of the first change that may concern the result, and has not been returned.
     pub fn first_hit(&self) -> Option<Timestamp> {
         self.follower.first_hit()
+    }
+
+    /// The time before which a costly query with changes should not be asked for them.
+    pub fn rests_until(&self) -> Option<host::Instant> {
+        self.follower.rests_until()
+    }
+
+    /// Whether a new start may get around this error, because it may be that of a view's other rows.
+    pub fn may_avoid(&self, error: &SqlError) -> bool {
+        is_of_expression(error) && self.follower.plan().reads_views()
     }
 
     /// Waits until the changes through `time` can be computed. Returns the time before which all

@@ -4,11 +4,14 @@ use super::definition::{Definition, Interval};
 use super::query::Query;
 use super::small_delta::SmallDelta;
 use crate::prepare::compile::ViewDefinitions;
+use crate::query::failed_views::{failed_views, selects_rows};
+use batch_executor::TimeWindow;
 use catalog::{Catalog, Item};
 use optimizer::optimize::{
     CatalogOracle, Execution, QueryInputs, SelectOptions, SelectPath, optimize_interpreted,
     row_by_row,
 };
+use parking_lot::Mutex;
 use plan::mir::Id;
 use plan::scalar::EvalCtx;
 use plan::{Mfp, Mir};
@@ -40,6 +43,9 @@ pub(super) struct SharedPlan {
     items: Vec<Arc<Item>>,
     /// The last version of the catalog in which these were unchanged.
     current_at: AtomicU64,
+    execution: Execution,
+    /// The last result of [`SharedPlan::without`], with its argument.
+    detour: Mutex<Option<(BTreeSet<GlobalId>, Arc<SharedPlan>)>>,
 }
 
 /// A relation whose stream the subscribers watch.
@@ -65,7 +71,17 @@ impl SharedPlan {
         adapter: &Adapter,
         state: &State,
     ) -> Result<Option<SharedPlan>> {
-        let Some((mut mir, mut indexes)) = optimize(&definition, adapter)? else {
+        SharedPlan::skipping(definition, execution, adapter, state, &BTreeSet::new())
+    }
+
+    fn skipping(
+        definition: Definition,
+        execution: Execution,
+        adapter: &Adapter,
+        state: &State,
+        skipped: &BTreeSet<GlobalId>,
+    ) -> Result<Option<SharedPlan>> {
+        let Some((mut mir, mut indexes)) = optimize(&definition, adapter, skipped)? else {
             return Ok(None);
         };
         bind_settings(&mut mir, &definition.format);
@@ -82,7 +98,8 @@ impl SharedPlan {
                 &mir,
                 &indexes,
                 &definition,
-                execution != Execution::Interpreter,
+                // The changed rows of a delta would not be tested for changes over time.
+                execution != Execution::Interpreter && !reads_time(&mir),
             )
         };
         let Some(inputs) = indexes.keys().map(input).collect::<Option<Vec<_>>>() else {
@@ -99,7 +116,10 @@ impl SharedPlan {
                 execution == Execution::Dataflow,
                 "clusterd.execution is 'dataflow'",
             ),
-            (reads_time(&mir), "its rows depend on the time"),
+            (
+                reads_time(&mir) && !only_compares_time(&mir),
+                "its rows depend on the time",
+            ),
             (mir.is_recursive(), "it is recursive"),
         ];
         let items = items_of(&definition, catalog);
@@ -114,6 +134,8 @@ impl SharedPlan {
                 Vec::from_iter(items.iter().map(|item| version_of(item))),
             )),
             current_at: catalog.version.into(),
+            execution,
+            detour: Mutex::default(),
             ctx: EvalCtx::new(definition.format),
             mir: Arc::new(mir),
             indexes,
@@ -121,6 +143,56 @@ impl SharedPlan {
             items,
             definition,
         }))
+    }
+
+    /// The views and indexes below the query that hold the errors of rows now.
+    pub async fn failed_views(&self, adapter: &Adapter) -> BTreeSet<GlobalId> {
+        let read = self.items.iter().map(|item| item.id).collect();
+        let now = adapter.env().storage().view().last_ts();
+        failed_views(adapter, &self.definition.catalog, read, now).await
+    }
+
+    pub fn reads_views(&self) -> bool {
+        self.inputs
+            .iter()
+            .any(|input| self.indexes[&input.id].stored.is_none())
+    }
+
+    /// All views and indexes below the query.
+    pub fn maintained(&self) -> BTreeSet<GlobalId> {
+        self.items
+            .iter()
+            .filter(|item| item.plan().is_some())
+            .map(|item| item.id)
+            .collect()
+    }
+
+    /// A plan that computes the [failed views](crate::query::failed_views) from their inputs. `None` unless
+    /// the query selects among their rows.
+    pub fn without(
+        &self,
+        failed: BTreeSet<GlobalId>,
+        adapter: &Adapter,
+    ) -> Result<Option<Arc<SharedPlan>>> {
+        if let Some((_, plan)) = self.detour.lock().as_ref().filter(|(of, _)| *of == failed) {
+            return Ok(Some(Arc::clone(plan)));
+        }
+        if !selects_rows(&self.mir, &failed, &self.definition.catalog) {
+            return Ok(None);
+        }
+        let state = adapter.env().storage().view();
+        let plan = SharedPlan::skipping(
+            self.definition.clone(),
+            self.execution,
+            adapter,
+            &state,
+            &failed,
+        )?;
+        let plan = plan
+            .filter(|plan| plan.needs_dataflow.is_none() && plan.digest != self.digest)
+            .map(Arc::new);
+        *self.detour.lock() = plan.clone().map(|plan| (failed, plan));
+        Ok(plan)
     }
 
     /// Whether the query's relations and their indexes are as they were when it was planned.
@@ -287,13 +359,19 @@ impl Input {
     }
 }
 
-fn optimize(definition: &Definition, adapter: &Adapter) -> Result<Option<(Mir, QueryInputs)>> {
+fn optimize(
+    definition: &Definition,
+    adapter: &Adapter,
+    skipped: &BTreeSet<GlobalId>,
+) -> Result<Option<(Mir, QueryInputs)>> {
     let (definitions, built) = (
         ViewDefinitions::maintained(definition.any_time),
         adapter.clusters().built_indexes(),
     );
     let mut oracle = CatalogOracle::new(&definition.catalog, &definitions);
     oracle.built = Some(&built.indexes);
+    oracle.skipped.clone_from(skipped);
+    oracle.shielded.clone_from(skipped);
     let options = SelectOptions {
         cluster: definition.cluster,
         execution: Execution::Auto,
@@ -310,6 +388,17 @@ fn optimize(definition: &Definition, adapter: &Adapter) -> Result<Option<(Mir, Q
         Arc::unwrap_or_clone(mir),
         Arc::unwrap_or_clone(inputs),
     )))
+}
+
+fn only_compares_time(mir: &Mir) -> bool {
+    let mut is_elsewhere = false;
+    mir.visit(&mut |node| {
+        let is_filter = matches!(node, Mir::Filter { .. });
+        visit_scalars(node, &mut |e| {
+            is_elsewhere |= !is_filter && e.contains_mz_now()
+        });
+    });
+    !is_elsewhere && TimeWindow::suits(mir)
 }
 
 fn items_of(definition: &Definition, catalog: &Catalog) -> Vec<Arc<Item>> {

@@ -1,12 +1,14 @@
 //! The client of one or more subscriptions: its limits, and when its task has work.
 
 use crate::query::recorded::QueryRunner;
+use futures::future::OptionFuture;
 use repr::Timestamp;
 use repr::error::Result;
 use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::subscriptions::{DataflowPermit, IdleTurns};
 use session::registry::CancelHandle;
+use session::subject::Subject;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,13 +45,21 @@ impl Subscriber {
                 cancel,
                 memory: Arc::clone(attempt.memory),
                 timeout,
-                long_run: tokio::sync::Mutex::default(),
+                long_run: attempt
+                    .subject()
+                    .map(|of| Arc::clone(of.long_run()))
+                    .unwrap_or_default(),
+                subject: attempt.subject().cloned(),
             },
         })
     }
 
     pub(super) fn adapter(&self) -> &Arc<Adapter> {
         &self.runner.adapter
+    }
+
+    pub(super) fn subject(&self) -> Option<&Arc<Subject>> {
+        self.runner.subject.as_ref()
     }
 
     /// Interrupts the runs that are in progress, and all later ones.
@@ -78,16 +88,24 @@ impl Subscriber {
     ) -> Timestamp {
         let mut turn = pin!(self.idle_turns.next(self.adapter()));
         loop {
-            if let Some(hit) = first_hit() {
-                // A view without tables announces its changes long before their time.
-                return hit
-                    .min(self.adapter().env().storage().view().last_ts())
-                    .max(upper);
+            let (adapter, hit) = (self.adapter(), first_hit());
+            let now = adapter.env().storage().view().last_ts();
+            if let Some(hit) = hit.filter(|hit| *hit <= now) {
+                return hit.max(upper);
             }
+            // The time causes hits, and a view without tables announces its changes long before they are due.
+            let wait_us = hit.map(|hit| hit.saturating_sub(adapter.env().wall_us()));
+            if wait_us == Some(0) {
+                return now.max(upper);
+            }
+            let due = OptionFuture::from(
+                wait_us.map(|us| adapter.host().clock.sleep(Duration::from_micros(us))),
+            );
             tokio::select! {
                 biased;
                 () = self.wake.notified() => {}
                 () = &mut turn => return upper,
+                Some(()) = due => {}
             }
         }
     }

@@ -178,6 +178,7 @@ async fn run_limited(
         Ok(Err(failure @ Failure::Locking(_))) => return Err(failure),
         result => result.and_then(|done| done.map_err(Failure::into_error)),
     };
+    attempt.end_timed_statement();
     Ok(end_statement(attempt, result).await?)
 }
 

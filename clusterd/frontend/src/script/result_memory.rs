@@ -24,6 +24,7 @@ impl ResultMemory {
         };
         rows.gather(session.cancel(), session.memory())?;
         rows.set_reservation(None);
+        rows.format = Some(Box::new(session.format_context()));
         self.bytes += rows.memory_bytes() + rows.desc.types.len() * COLUMN_BYTES;
         match session.memory().hold(&mut self.reservation, self.bytes) {
             // An error would tell the client that its committed write has had no effect.

@@ -10,7 +10,7 @@ use crate::weak_map::WeakMap;
 use batch_executor::KeyRange;
 use catalog::Catalog;
 use host::Host;
-use host::metrics::{IntCounter, IntGauge, counter_vec, gauge};
+use host::metrics::{IntCounter, IntGauge, counter, counter_vec, gauge};
 use plan::memory::Reservation;
 use repr::error::Result;
 use repr::{Diff, Row, SqlError, SqlState, Timestamp};
@@ -46,6 +46,8 @@ pub struct Step {
     pub changes: Vec<(Row, Diff)>,
     /// For each input, the ranges on which the result depends afterwards.
     pub ranges: Vec<Arc<[KeyRange]>>,
+    /// The time at which the result may change although no row does.
+    pub valid_until: Option<Timestamp>,
     pub memory: Option<Reservation>,
 }
 
@@ -70,6 +72,7 @@ pub struct SubscriptionMetrics {
     pub deltas: IntCounter,
     pub refreshes: IntCounter,
     pub shared: IntGauge,
+    pub bridges: IntCounter,
     dataflows: IntGauge,
 }
 
@@ -95,6 +98,10 @@ impl Default for SharedSubscriptions {
                 starts,
                 deltas,
                 refreshes,
+                bridges: counter(
+                    "clusterd_subscription_bridges_total",
+                    "Dataflows that a SUBSCRIBE has started because it could not follow the streams of this node.",
+                ),
                 shared: gauge(
                     "clusterd_shared_subscriptions",
                     "Subscriptions that follow the streams of this node.",

@@ -93,7 +93,9 @@ impl Policy {
             },
             None if is_peer || is_certified => AuthRequirement::Nothing,
             None if lacks_tls => AuthRequirement::Refused(Refusal::NoTls),
-            None if self.trusts(catalog, role) => AuthRequirement::Trusted,
+            None if self.trusts(catalog, role) && !is_visitor(catalog, start) => {
+                AuthRequirement::Trusted
+            }
             None => AuthRequirement::Password,
         }
     }
@@ -138,7 +140,8 @@ impl Policy {
     pub fn may_trust(&self, catalog: &Catalog, start: &SessionStart) -> bool {
         let trusts =
             |rule: &LoginRule| rule.method == Method::Trust && fits_connection(rule, start);
-        self.trusts(catalog, None) || catalog.logins.rules.values().any(trusts)
+        self.trusts(catalog, None) && !is_visitor(catalog, start)
+            || catalog.logins.rules.values().any(trusts)
     }
 
     /// Why the client is refused, if it is whichever database it will name.
@@ -159,6 +162,11 @@ impl Policy {
     }
 }
 
+/// A JWT rule shows that the HTTP port is meant for the public, which a proxy makes look local.
+fn is_visitor(catalog: &Catalog, start: &SessionStart) -> bool {
+    start.is_proxied && catalog.logins.has_jwt_rule()
+}
+
 /// In the order of their numbers. A JWT rule does not match a role that no token can give.
 fn matching_rules<'a>(
     catalog: &'a Catalog,
@@ -177,7 +185,7 @@ fn matching_rules<'a>(
     })
 }
 
-fn fits_connection(rule: &LoginRule, start: &SessionStart) -> bool {
+pub(super) fn fits_connection(rule: &LoginRule, start: &SessionStart) -> bool {
     let is_from = |origin| match origin {
         ClientOrigin::Local => start.account.is_some(),
         ClientOrigin::Network(network) => start.client.is_some_and(|at| network.contains(at.ip())),

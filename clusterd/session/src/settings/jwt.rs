@@ -9,10 +9,11 @@ use std::sync::Arc;
 /// Both have the claims. PostgREST and Supabase use the second name.
 const CLAIMS: [&str; 2] = ["clusterd.claims", "request.jwt.claims"];
 /// These apply unless ALTER ROLE or ALTER DATABASE sets others.
-const DEFAULT_LIMITS: [(&str, &str); 5] = [
+const DEFAULT_LIMITS: [(&str, &str); 6] = [
     // The other limits do not apply to a dataflow.
     ("clusterd.dataflows_max", "0"),
     ("clusterd.memory_limit", "128MB"),
+    ("clusterd.write_transaction_timeout", "30s"),
     ("idle_in_transaction_session_timeout", "10s"),
     ("statement_timeout", "10s"),
     ("temp_file_limit", "1GB"),

@@ -31,6 +31,8 @@ pub struct RowSet {
     /// Translates OIDs of types such as `regclass` to names, for text format. `None`: they are sent
     /// as numbers.
     pub names: Option<Arc<dyn CatalogFns>>,
+    /// The session's settings after the statement, if the rows are sent when those may be others.
+    pub format: Option<Box<repr::FormatCtx>>,
     /// Whether the command tag includes the row count.
     counted: bool,
     /// Whether these are the rows of a RETURNING clause.
@@ -71,6 +73,7 @@ impl RowSet {
             rows,
             tag,
             names: None,
+            format: None,
             counted: true,
             of_write: false,
             sent: 0,

@@ -38,9 +38,7 @@ impl<'a> Connection<'a> {
     pub async fn receive(&mut self) -> Result<Option<Request>> {
         loop {
             return match self.socket.next().await {
-                Some(Ok(Message::Text(text))) => {
-                    serde_json::from_str(&text).map(Some).map_err(violation)
-                }
+                Some(Ok(Message::Text(text))) => Request::parse(&text).map(Some).map_err(violation),
                 // The answers to pings would pile up for a client that does not read.
                 Some(Ok(Message::Ping(_) | Message::Pong(_))) => {
                     write(self.clock, self.socket.flush()).await?;

@@ -1,11 +1,14 @@
 //! The JSON messages of GET /live. docs/reference/live.md describes them.
 
+use crate::call::Arguments;
 use crate::error_body;
 use crate::subscribe::is_transient;
 use plan::mir::ColumnOrder;
 use repr::SqlError;
+use repr::error::Cause;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 /// Chosen by the client.
 pub type Id = u64;
@@ -13,8 +16,6 @@ pub type Id = u64;
 /// The time after which a client should repeat a request that may succeed later.
 const RETRY_MS: u64 = 1000;
 
-#[derive(Deserialize)]
-#[serde(tag = "type", rename_all = "snake_case")]
 pub enum Request {
     Auth(Credentials),
     Subscribe {
@@ -28,6 +29,32 @@ pub enum Request {
     },
 }
 
+impl Request {
+    /// Reads the type first, because serde's tagged enums cannot keep arguments as text.
+    pub fn parse(text: &str) -> serde_json::Result<Request> {
+        #[derive(Deserialize)]
+        #[serde(tag = "type", rename_all = "snake_case")]
+        enum Head {
+            Auth(Credentials),
+            Subscribe {},
+            Unsubscribe { ids: Vec<Id> },
+            Sync { id: Id },
+        }
+        #[derive(Deserialize)]
+        struct Subscribe {
+            subscriptions: Vec<SubscriptionRequest>,
+        }
+        Ok(match serde_json::from_str(text)? {
+            Head::Auth(credentials) => Request::Auth(credentials),
+            Head::Subscribe {} => Request::Subscribe {
+                subscriptions: serde_json::from_str::<Subscribe>(text)?.subscriptions,
+            },
+            Head::Unsubscribe { ids } => Request::Unsubscribe { ids },
+            Head::Sync { id } => Request::Sync { id },
+        })
+    }
+}
+
 #[derive(Deserialize)]
 pub struct Credentials {
     pub token: Option<String>,
@@ -39,9 +66,14 @@ pub struct Credentials {
 #[derive(Deserialize)]
 pub struct SubscriptionRequest {
     pub id: Id,
-    pub query: String,
+    pub query: Option<String>,
+    pub params: Option<Box<RawValue>>,
+    pub function: Option<String>,
     #[serde(default)]
-    pub params: Vec<Value>,
+    pub args: Arguments,
+    /// Whether changes have sort keys.
+    #[serde(default)]
+    pub sort_keys: bool,
     pub resume: Option<Resume>,
 }
 
@@ -91,6 +123,8 @@ pub enum Reply<'a> {
 pub struct Change {
     pub diff: i64,
     pub row: Vec<Option<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
 }
 
 impl Reply<'_> {
@@ -101,7 +135,10 @@ impl Reply<'_> {
         Reply::Failure {
             id,
             error: error_body(error)["error"].take(),
-            retry_ms: may_pass.then_some(RETRY_MS),
+            retry_ms: match error.cause {
+                Some(Cause::RetryAfter(seconds)) => Some(1000 * u64::from(seconds)),
+                _ => may_pass.then_some(RETRY_MS),
+            },
         }
     }
 

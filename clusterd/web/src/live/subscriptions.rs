@@ -7,21 +7,25 @@
 
 use super::connection::Connection;
 use super::protocol::{Change, Id, Reply, SubscriptionRequest};
+use super::statement::Statement;
+use crate::values;
 use crate::values::MessageMemory;
 use crate::websocket::violation;
-use crate::{check_texts, parameter, values};
-use bytes::Bytes;
+use executor::recency::wait_for_sources;
 use executor::subscribe::live::{FIRST_ROWS_BYTES_MAX, LivePlans, LiveQuery, Started};
 use executor::subscribe::{Interruption, Subscriber};
 use fault_injection::Bug;
 use futures::FutureExt;
 use planner::plans::ResumeToken;
+use planner::statement::rights::Needs;
 use repr::error::Result;
 use repr::{Diff, Row, SqlError, SqlState, Timestamp};
 use session::Session;
 use session::adapter::lease::SubscriptionLease;
 use session::adapter::read_point::{ReadPoint, latest_state};
+use session::subject::metered;
 use session::task::OwnedTask;
+use session::transaction::TransactionBlock;
 use std::future::{pending, poll_fn};
 use std::sync::Arc;
 use std::task::Poll;
@@ -50,20 +54,6 @@ pub struct Subscriptions {
     /// node.
     lease: Option<SubscriptionLease>,
     requests: u64,
-}
-
-struct Statement {
-    id: Id,
-    text: Arc<str>,
-    params: Vec<Option<Bytes>>,
-}
-
-impl Statement {
-    fn bytes(&self) -> usize {
-        self.text.len()
-            + size_of_val(&self.params[..])
-            + self.params.iter().flatten().map(Bytes::len).sum::<usize>()
-    }
 }
 
 struct Starting {
@@ -128,36 +118,19 @@ impl Subscriptions {
         requests: Vec<SubscriptionRequest>,
         connection: &mut Connection<'_>,
     ) -> Result<()> {
-        let point = self.start_point().await?;
+        let mut point = self.start_point().await?;
         self.requests += 1;
-        for SubscriptionRequest {
-            id,
-            query,
-            params,
-            resume,
-        } in requests
-        {
-            if self.statements().any(|statement| statement.id == id) {
+        for mut request in requests {
+            let (id, resume) = (request.id, request.resume.take());
+            if self.statements().any(|statement| statement.id() == id) {
                 return Err(violation(format!("the id {id} is in use")));
             }
-            let statement = params
-                .iter()
-                .map(parameter)
-                .collect::<Result<_>>()
-                .and_then(|params| {
-                    check_texts([Some(&query), None, None])?;
-                    self.admit(Statement {
-                        id,
-                        text: query.into(),
-                        params,
-                    })
-                });
             let token = resume.and_then(|resume| {
                 format!("{}-{}", resume.timestamp, resume.token)
                     .parse()
                     .ok()
             });
-            match statement {
+            match self.admit(request, &mut point).await {
                 Ok(statement) => {
                     self.start(statement, Group::Request(self.requests), token, &point)
                 }
@@ -165,15 +138,16 @@ impl Subscriptions {
             }
             tokio::task::coop::consume_budget().await;
         }
+        self.forget_recency();
         Ok(())
     }
 
     pub fn unsubscribe(&mut self, ids: &[Id]) {
         self.running
-            .retain(|(statement, _)| !ids.contains(&statement.id));
-        self.starting.retain(|of| !ids.contains(&of.statement.id));
+            .retain(|(statement, _)| !ids.contains(&statement.id()));
+        self.starting.retain(|of| !ids.contains(&of.statement.id()));
         self.interrupted
-            .retain(|statement| !ids.contains(&statement.id));
+            .retain(|statement| !ids.contains(&statement.id()));
     }
 
     pub async fn sync(&mut self, id: Id) -> Result<()> {
@@ -181,6 +155,17 @@ impl Subscriptions {
             return Err(violation(format!(
                 "more than {SYNCS_MAX} syncs have no answer yet"
             )));
+        }
+        if self.session.settings().real_time_recency() {
+            let needs = Vec::from_iter(
+                self.running
+                    .iter()
+                    .map(|(_, query)| query.plan().needs.clone()),
+            );
+            for needs in &needs {
+                self.wait_for_sources(needs).await?;
+            }
+            self.forget_recency();
         }
         let adapter = self.session.adapter();
         let point = if Bug::SyncWithoutReadPoint.is_active() {
@@ -202,12 +187,7 @@ impl Subscriptions {
             self.start(statement, group, None, &point);
         }
         let changed = self.running.extract_if(.., |(statement, query)| {
-            let bound = self.plans.bind(
-                &mut self.session.attempt(),
-                &statement.text,
-                &statement.params,
-                &point,
-            );
+            let bound = statement.bind(&mut self.session, &self.plans, &point);
             !bound.is_ok_and(|bound| query.is_same(&bound))
         });
         self.interrupted
@@ -221,6 +201,7 @@ impl Subscriptions {
             return Work(WorkKind::Restart);
         }
         let Subscriptions {
+            session,
             subscriber,
             running,
             starting,
@@ -231,6 +212,7 @@ impl Subscriptions {
             ..
         } = self;
         lease.take_if(|_| running.is_empty());
+        let clock = Arc::clone(&session.adapter().host().clock);
         let is_restarting = starting.iter().any(|of| of.group == Group::Restart);
         let round = async {
             let wanted = syncs
@@ -257,6 +239,13 @@ impl Subscriptions {
                         .await
                 }
             };
+            if let Some(until) = running
+                .iter()
+                .filter_map(|(_, query)| query.rests_until())
+                .max()
+            {
+                clock.sleep_until(until).await;
+            }
             for (_, query) in running.iter() {
                 if query.reach(time).await.is_err() {
                     break;
@@ -319,8 +308,9 @@ impl Subscriptions {
             self.running.len()
         };
         for position in 0..advanced {
-            let (Statement { id, .. }, query) = &mut self.running[position];
-            if let Err(interruption) = advance(&self.session, *id, query, until, connection).await?
+            let (statement, query) = &mut self.running[position];
+            if let Err(interruption) =
+                advance(&self.session, statement.id(), query, until, connection).await?
             {
                 return self.interrupt(position, interruption, connection).await;
             }
@@ -364,10 +354,10 @@ impl Subscriptions {
     ) -> Result<()> {
         match interruption {
             // Under a newer catalog, the error may be that of a definition which was replaced.
-            Interruption::Failed(error) if check(&self.session, query).is_ok() => {
-                connection
-                    .send(Reply::failure(Some(statement.id), &error))
-                    .await?
+            Interruption::Failed(error)
+                if check(&self.session, query).is_ok() && !query.may_avoid(&error) =>
+            {
+                connection.send(statement.failure(error)).await?
             }
             Interruption::Failed(_) | Interruption::Outdated | Interruption::Unavailable(_) => {
                 self.interrupted.push(statement)
@@ -388,7 +378,7 @@ impl Subscriptions {
             let StartState::Done(outcome) = state else {
                 unreachable!("the group is complete")
             };
-            let id = statement.id;
+            let id = statement.id();
             match *outcome {
                 Ok(Started {
                     query,
@@ -420,7 +410,7 @@ impl Subscriptions {
                 }
                 Err(Interruption::Outdated) => self.interrupted.push(statement),
                 Err(Interruption::Unavailable(error) | Interruption::Failed(error)) => {
-                    connection.send(Reply::failure(Some(id), &error)).await?
+                    connection.send(statement.failure(error)).await?
                 }
             }
         }
@@ -434,18 +424,10 @@ impl Subscriptions {
         token: Option<ResumeToken>,
         point: &ReadPoint,
     ) {
-        self.session.set_active(&statement.text);
-        let bound = self.plans.bind(
-            &mut self.session.attempt(),
-            &statement.text,
-            &statement.params,
-            point,
-        );
-        let state = match bound {
+        let state = match statement.bind(&mut self.session, &self.plans, point) {
             Ok(bound) => {
-                // Sockets with equal queries keep one copy of the text.
-                statement.text = Arc::clone(&bound.plan().text);
                 let work = bound.start(Arc::clone(&self.subscriber), token, point.ts);
+                let work = Box::pin(metered(self.session.subject().cloned(), work));
                 StartState::Pending(OwnedTask::spawn(
                     self.session.adapter().host(),
                     "live-start",
@@ -467,7 +449,36 @@ impl Subscriptions {
         adapter.read_points().join().await
     }
 
-    fn admit(&self, new: Statement) -> Result<Statement> {
+    /// With `real_time_recency`, this waits for the sources of the query, and moves `point` past them.
+    async fn admit(
+        &mut self,
+        request: SubscriptionRequest,
+        point: &mut ReadPoint,
+    ) -> Result<Statement> {
+        let mut statement = self.within_limits(Statement::new(&self.session, request)?)?;
+        if self.session.settings().real_time_recency()
+            && let Ok(bound) = statement.bind(&mut self.session, &self.plans, point)
+            && self.wait_for_sources(&bound.plan().needs).await?
+        {
+            *point = self.session.adapter().read_points().join().await?;
+        }
+        Ok(statement)
+    }
+
+    /// Returns whether it has waited.
+    async fn wait_for_sources(&mut self, needs: &Needs) -> Result<bool> {
+        let catalog = Arc::clone(latest_state(self.session.adapter()).state.catalog());
+        wait_for_sources(&mut self.session.attempt(), needs, &catalog).await
+    }
+
+    /// The next message has to wait for the sources again.
+    fn forget_recency(&mut self) {
+        self.session
+            .attempt()
+            .reset_transaction(TransactionBlock::Auto);
+    }
+
+    fn within_limits(&self, new: Statement) -> Result<Statement> {
         let message = if self.statements().count() >= SUBSCRIPTIONS_MAX {
             format!("a socket can have at most {SUBSCRIPTIONS_MAX} subscriptions")
         } else if self
@@ -569,8 +580,18 @@ async fn send_rows(
         while memory.json_bytes() + changes.len() * size_of::<Change>() < MESSAGE_BYTES
             && let Some((row, diff)) = rows.next()
         {
-            match memory.cells(row, desc, names.as_deref(), &format) {
-                Ok(row) => changes.push(Change { diff: *diff, row }),
+            let cells = memory.cells(row, desc, names.as_deref(), &format);
+            let key = query
+                .plan()
+                .sort_key(row)
+                .map(|key| memory.count(Some(key)))
+                .transpose();
+            match cells.and_then(|cells| Ok((cells, key?.flatten()))) {
+                Ok((row, key)) => changes.push(Change {
+                    diff: *diff,
+                    row,
+                    key,
+                }),
                 Err(error) => return Ok(Err(Interruption::Failed(error))),
             }
         }

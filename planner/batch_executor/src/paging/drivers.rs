@@ -122,7 +122,11 @@ impl<'q> DriverSearch<'_, 'q> {
                 only.extend(moved);
                 for (at, input) in inputs.iter().enumerate() {
                     let own = |e: &ScalarExpr| classes.over_input(e, at);
-                    self.visit(input, mapped(&below, own), &only.split(&own).0)?;
+                    let (terms, mut only) = (mapped(&below, own), only.split(&own).0);
+                    if !terms.is_empty() {
+                        only.extend(self.query.keys_of_selective_inputs(inputs, &classes, at)?);
+                    }
+                    self.visit(input, terms, &only)?;
                 }
             }
             Mir::Reduce {
@@ -133,8 +137,14 @@ impl<'q> DriverSearch<'_, 'q> {
                 };
                 self.visit(input, mapped(&below, own), &moved.split(&own).0)?;
             }
-            // A page of a protected relation has mostly the rows of other users.
-            Mir::Barrier { .. } => {}
+            Mir::Barrier { input } => {
+                let before = self.found.len();
+                self.visit(input, below, &moved)?;
+                // Without conditions, a page of a protected relation has mostly the rows of other users.
+                self.found
+                    .extract_if(before.., |(_, block)| block.predicates.is_empty())
+                    .for_each(drop);
+            }
             Mir::Constant { .. } | Mir::Get { .. } | Mir::Negate { .. } | Mir::Recursive { .. } => {
             }
             Mir::Project { .. }

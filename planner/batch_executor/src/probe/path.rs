@@ -146,7 +146,7 @@ impl<'q> AccessPlanner<'q> {
         first: Option<FirstRows>,
     ) -> Result<Option<ProbePath<'q>>, SqlError> {
         let relations = self.env.relations;
-        let is_forced = self.env.paths == PathChoice::Indexes || relations.records_visits();
+        let is_forced = self.env.paths.avoids_scans() || relations.records_visits();
         if self.env.paths == PathChoice::Scans
             || relations.size(pairing.stored.id)? < SMALL_ROWS && !is_forced
         {

@@ -95,6 +95,11 @@ pub trait OptimizerCatalog {
         self.maintained_by(id).is_some() || !self.arrangements(id).is_empty()
     }
 
+    /// Whether the query's expressions must not see the rows that the definition of this view drops.
+    fn is_shielded(&self, _: GlobalId) -> bool {
+        false
+    }
+
     /// The value of `now()` outside of views with kept rows; `None` if the plan is not to be run.
     fn now(&self) -> Option<ScalarExpr> {
         None
@@ -186,6 +191,8 @@ pub struct CatalogOracle<'a> {
     /// Indexes that lack the time which is read. Unlike hidden ones they exist, so their views keep
     /// the default settings.
     pub skipped: BTreeSet<GlobalId>,
+    /// Materialized views that are computed again for a reader who may not read their inputs.
+    pub shielded: BTreeSet<GlobalId>,
     /// Whether indexes count that may hold what an older release computed, and differently: for
     /// whoever plans stored plans again. A query would get an old answer.
     pub with_outdated: bool,
@@ -223,6 +230,7 @@ impl<'a> CatalogOracle<'a> {
             hidden: BTreeSet::new(),
             built: None,
             skipped: BTreeSet::new(),
+            shielded: BTreeSet::new(),
             with_outdated: false,
             is_for_stored_plan: false,
             assumed: vec![],
@@ -435,6 +443,10 @@ impl OptimizerCatalog for CatalogOracle<'_> {
 
     fn has_kept_rows(&self, id: GlobalId) -> bool {
         self.maintained_by(id).is_some() || !self.all_arrangements(id).is_empty()
+    }
+
+    fn is_shielded(&self, id: GlobalId) -> bool {
+        self.shielded.contains(&id)
     }
 
     fn now(&self) -> Option<ScalarExpr> {

@@ -101,7 +101,8 @@ pub fn constants(mir: &Mir) -> BTreeMap<usize, ScalarExpr> {
     }
 }
 
-fn is_value(expr: &ScalarExpr) -> bool {
+/// Whether the expression is the same for all rows, and cannot fail.
+pub(super) fn is_value(expr: &ScalarExpr) -> bool {
     matches!(expr, ScalarExpr::Literal(Ok(_), _) | ScalarExpr::Param(..))
 }
 

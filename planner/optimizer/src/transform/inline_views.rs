@@ -193,6 +193,11 @@ impl<'a> Inliner<'a> {
                     bind_settings(mir, &FormatCtx::default());
                     replace_now(mir, &|| Some(logical_now()));
                 }
+                if self.catalog.is_shielded(id) {
+                    *mir = Mir::Barrier {
+                        input: Box::new(mir.take()),
+                    };
+                }
             }
             return Ok(());
         }

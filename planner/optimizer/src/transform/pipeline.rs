@@ -1,6 +1,6 @@
 //! The order in which the rewrites run.
 //!
-//! Bindings get unique ids, and dependent joins are simplified. Then the rewrites of [`LOGICAL`]
+//! Bindings get unique ids, and guards and dependent joins are simplified. Then the rewrites of [`LOGICAL`]
 //! repeat until the plan stops changing, because one often enables another. Each preserves the
 //! result, so it is safe to stop after [`ROUNDS_MAX`] rounds. The rewrites of [`FINAL`] run once: a
 //! subplan that is shared too early can no longer be optimized for each reader.
@@ -29,6 +29,7 @@ use crate::transform::inline_lets::{inline_lets, unique_locals};
 use crate::transform::join_fusion::join_fusion;
 use crate::transform::late_dimensions::late_dimensions;
 use crate::transform::left_join_chains::left_join_chains;
+use crate::transform::needless_guards::needless_guards;
 use crate::transform::null_safe_joins::null_safe_joins;
 use crate::transform::or_joins::or_joins;
 use crate::transform::panes::panes;
@@ -167,6 +168,7 @@ fn optimize_with<E>(
 ) -> Result<Optimized, E> {
     let mut plain = None;
     unique_locals(&mut mir, &mut 0);
+    needless_guards(&mut mir);
     mir = dependent_joins(mir);
     if mir.depends_on().is_empty() && !(maintained.is_some() && reads_time(&mir)) {
         let mir = optimize_constant(mir);

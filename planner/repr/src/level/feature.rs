@@ -229,5 +229,7 @@ features! {
         ColumnPrivileges,
         /// Views WITH CHECK OPTION.
         CheckOptions,
+        /// The options of METHOD JWT that release 0.4.0 lacks, and certificates as its keys.
+        JwtRuleOptions,
     }
 }

@@ -12,7 +12,7 @@ use crate::types::DeclaredType;
 use crate::types::coerce::Typed;
 use catalog::functions::{BodyForm, TypeRef, UserFunction};
 use plan::scalar::EvalCtx;
-use repr::{SqlError, SqlState, SqlType};
+use repr::{Feature, SqlError, SqlState, SqlType};
 use std::rc::Rc;
 use std::sync::Arc;
 use syntax::ast::clauses::Clauses;
@@ -161,6 +161,7 @@ pub(crate) fn inside<T>(
     inner.inlining = Inlining {
         mode: *mode,
         is_maintained: qcx.inlining.is_maintained.clone(),
+        has_dropped_order: Rc::clone(&qcx.inlining.has_dropped_order),
         routines: if stack.is_empty() {
             Rc::default()
         } else {
@@ -207,7 +208,15 @@ pub(crate) fn inside<T>(
 
 fn rows(qcx: &mut QueryContext<'_>, call: &Call, in_order: bool) -> Result<BodyPlan, SqlError> {
     qcx.inlining.frame = Some((Arc::clone(&call.function), arguments::placeholders(call)));
-    let (query, clauses) = parse(&call.function.body.sql)?;
+    let has_routines = qcx.session.catalog.level.has(Feature::Routines);
+    let (query, clauses) =
+        parse(&call.function.body.sql).map_err(|error| match error.sqlstate {
+            SqlState::FEATURE_NOT_SUPPORTED if has_routines => SqlError::unsupported(
+                &format!("a call of {} here", call.function.name),
+                "A view, a policy or a subscription cannot call a function that writes.",
+            ),
+            _ => error,
+        })?;
     qcx.clauses = clauses;
     let mut planned = over_row(
         qcx,

@@ -189,11 +189,23 @@ pub(super) fn maintained_rows(
     let pure = pure::plan(qcx, function, &signature, SetForm::Relation)
         .map_err(|error| error.at(call.at))?;
     let args = call.args.iter().map(|arg| arg.expr.clone()).collect();
+    if may_order_rows(function) {
+        qcx.inlining.has_dropped_order.set(true);
+    }
     Ok(Some(BodyPlan {
         hir: pure.rows(qcx, args, &signature.result.ty)?,
         order: vec![],
         value: signature.result.value(HirScalar::column(0)),
     }))
+}
+
+/// Whether the body may have ORDER BY or RETURN NEXT.
+fn may_order_rows(function: &UserFunction) -> bool {
+    let mut words = function
+        .body
+        .sql
+        .split(|c: char| !c.is_alphanumeric() && c != '_');
+    words.any(|word| word.eq_ignore_ascii_case("order") || word.eq_ignore_ascii_case("next"))
 }
 
 /// The function by which the session is asked for the value.

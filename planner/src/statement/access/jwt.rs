@@ -4,15 +4,20 @@ use crate::session::SessionView;
 use crate::statement::connector::external::external_named;
 use catalog::Catalog;
 use catalog::logins::{JwtKeys, JwtOptions};
-use repr::{Feature, GlobalId, SqlError, SqlState};
+use repr::{DatabaseId, Feature, GlobalId, SqlError, SqlState};
+use std::collections::BTreeSet;
 use syntax::ast::{ObjectKind, OptionValue, WithOption};
 use syntax::name::Name;
 
 const TEXT_BYTES_MAX: usize = 2048;
+/// The most options of a rule, and the most values of one option.
+const LIST_LENGTH_MAX: usize = 100;
 
+/// `database` is that of the rule.
 pub(super) fn jwt_options(
     session: &SessionView<'_>,
     options: &[WithOption],
+    database: Option<DatabaseId>,
 ) -> Result<JwtOptions, SqlError> {
     if !session.catalog.level.has(Feature::JwtLogins) {
         return Err(SqlError::unsupported(
@@ -20,45 +25,103 @@ pub(super) fn jwt_options(
             "Finish the upgrade of all nodes first.",
         ));
     }
-    let (mut issuer, mut audience, mut keys) = (None, None, None);
+    if options.len() > LIST_LENGTH_MAX {
+        return Err(invalid(format!(
+            "METHOD JWT can have at most {LIST_LENGTH_MAX} options"
+        )));
+    }
+    let mut all = JwtOptions::new(String::new(), None, JwtKeys::Discovered);
+    let mut seen = BTreeSet::new();
     for option in options {
-        let is_repeated = match (option.name.as_str(), &option.value) {
-            (name, Some(OptionValue::String(text)))
-                if text.is_empty() || text.len() > TEXT_BYTES_MAX =>
-            {
-                return Err(invalid(format!(
-                    "{} must have 1 to {TEXT_BYTES_MAX} bytes",
-                    name.to_uppercase()
-                )));
-            }
-            ("issuer", Some(OptionValue::String(text))) => issuer.replace(text.clone()).is_some(),
-            ("audience", Some(OptionValue::String(text))) => {
-                audience.replace(text.clone()).is_some()
-            }
-            ("jwks", Some(OptionValue::String(url))) => {
-                keys.replace(JwtKeys::Jwks(url.clone())).is_some()
-            }
-            ("key", Some(OptionValue::Secret(name))) => keys
-                .replace(JwtKeys::Secret(
-                    external_named(session, ObjectKind::Secret, &Name::new(name)?)?.id,
-                ))
-                .is_some(),
-            (name, _) => {
-                return Err(invalid(format!(
-                    "invalid option {} of METHOD JWT",
-                    name.to_uppercase()
-                )));
-            }
+        set_option(session, &mut all, option)?;
+        let name = if option.name == "jwks" {
+            "key"
+        } else {
+            &option.name
         };
-        if is_repeated {
-            return Err(invalid("conflicting or redundant options"));
+        if !seen.insert(name) && name != "require claim" {
+            return Err(redundant());
         }
     }
-    let (issuer, audience) = issuer
-        .zip(audience)
-        .ok_or_else(|| invalid("METHOD JWT needs ISSUER and AUDIENCE"))?;
-    let keys = keys.unwrap_or(JwtKeys::Discovered);
-    if let (JwtKeys::Discovered, url) | (JwtKeys::Jwks(url), _) = (&keys, &issuer)
+    if !seen.contains("issuer") || !seen.contains("audience") {
+        return Err(invalid("METHOD JWT needs ISSUER and AUDIENCE"));
+    }
+    check_options(session, &all, database)?;
+    Ok(all)
+}
+
+fn set_option(
+    session: &SessionView<'_>,
+    all: &mut JwtOptions,
+    option: &WithOption,
+) -> Result<(), SqlError> {
+    let refused = || {
+        invalid(format!(
+            "invalid option {} of METHOD JWT",
+            option.name.to_uppercase()
+        ))
+    };
+    let text = |text: &str| match text.len() {
+        1..=TEXT_BYTES_MAX => Ok(text.to_owned()),
+        _ => Err(invalid(format!(
+            "{} must have 1 to {TEXT_BYTES_MAX} bytes",
+            option.name.to_uppercase()
+        ))),
+    };
+    let texts = |list: &[OptionValue]| -> Result<Vec<String>, SqlError> {
+        if list.len() > LIST_LENGTH_MAX {
+            return Err(refused());
+        }
+        list.iter()
+            .map(|value| text(value.as_str().ok_or_else(refused)?))
+            .collect()
+    };
+    let number = |digits: &str| digits.parse().map_err(|_| refused());
+    match (option.name.as_str(), &option.value) {
+        ("issuer", Some(OptionValue::String(issuer))) => all.issuer = text(issuer)?,
+        ("audience", Some(OptionValue::String(audience))) => all.audience = Some(text(audience)?),
+        ("audience", Some(OptionValue::Word(word))) if word == "none" => all.audience = None,
+        ("jwks", Some(OptionValue::String(url))) => all.keys = JwtKeys::Jwks(text(url)?),
+        ("key", Some(OptionValue::Secret(name))) => {
+            all.keys =
+                JwtKeys::Secret(external_named(session, ObjectKind::Secret, &Name::new(name)?)?.id);
+        }
+        ("require claim", Some(OptionValue::List(list))) if list.len() > 1 => {
+            let mut values = texts(list)?;
+            if all
+                .required_claims
+                .insert(values.remove(0), values)
+                .is_some()
+            {
+                return Err(redundant());
+            }
+        }
+        ("role claim", Some(OptionValue::String(claim))) => all.role_claim = Some(text(claim)?),
+        ("role claim", Some(OptionValue::Word(word))) if word == "none" => all.role_claim = None,
+        ("allow nologin", _) => all.allows_nologin = option.as_bool().ok_or_else(refused)?,
+        ("functions in", Some(OptionValue::List(list))) => {
+            all.function_schemas = Some(texts(list)?)
+        }
+        ("max requests", Some(OptionValue::Number(n))) => all.limits.requests = number(n)?,
+        ("max sessions", Some(OptionValue::Number(n))) => all.limits.sessions = number(n)?,
+        ("max subscriptions", Some(OptionValue::Number(n))) => {
+            all.limits.subscriptions = number(n)?
+        }
+        ("max cpu percent", Some(OptionValue::Number(n))) => all.limits.cpu_percent = number(n)?,
+        (_, _) => return Err(refused()),
+    }
+    Ok(())
+}
+
+fn check_options(
+    session: &SessionView<'_>,
+    all: &JwtOptions,
+    database: Option<DatabaseId>,
+) -> Result<(), SqlError> {
+    if !all.is_of_level_3() && !session.catalog.level.has(Feature::JwtRuleOptions) {
+        return Err(SqlError::needs_upgrade("this option of METHOD JWT"));
+    }
+    if let (JwtKeys::Discovered, url) | (JwtKeys::Jwks(url), _) = (&all.keys, &all.issuer)
         && !url.starts_with("https://")
         && !url.starts_with("http://")
     {
@@ -66,11 +129,26 @@ pub(super) fn jwt_options(
             "\"{url}\" is no URL from which keys can be fetched"
         )));
     }
-    Ok(JwtOptions {
-        issuer,
-        audience,
-        keys,
-    })
+    if all.audience.is_none() && all.required_claims.keys().all(|claim| claim == "iss") {
+        return Err(invalid("AUDIENCE NONE needs REQUIRE CLAIM")
+            .with_detail("The rule would accept the issuer's tokens for other applications.")
+            .with_hint("Add REQUIRE CLAIM ('client_id', '..'), or another claim that names the application."));
+    }
+    for schema in all.function_schemas.iter().flatten() {
+        let database = database.ok_or_else(|| {
+            invalid("FUNCTIONS IN needs a rule for one database")
+                .with_hint("Add IN DATABASE to the rule.")
+        })?;
+        if session.catalog.schema_by_name(database, schema).is_none() {
+            let message = format!("schema \"{schema}\" does not exist");
+            return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message));
+        }
+    }
+    Ok(())
+}
+
+fn redundant() -> SqlError {
+    invalid("conflicting or redundant options")
 }
 
 /// CASCADE does not drop a rule, because its clients would then be matched by another one.

@@ -51,18 +51,23 @@ pub(super) fn login_statement(
             method,
         } => {
             check_superuser(session, "create an authentication rule")?;
-            let database = database.as_ref().map(|name| database_named(session, name));
+            let database = database
+                .as_ref()
+                .map(|name| database_named(session, name))
+                .transpose()?;
             let rule = LoginRule {
                 role: role
                     .as_ref()
                     .map(|name| role_named(session, name))
                     .transpose()?,
-                database: database.transpose()?,
+                database,
                 from: *from,
                 encrypted: *encrypted,
                 method: match method {
                     RuleMethod::Plain(method) => method.clone(),
-                    RuleMethod::Jwt(options) => Method::Jwt(jwt_options(session, options)?.into()),
+                    RuleMethod::Jwt(options) => {
+                        Method::Jwt(jwt_options(session, options, database)?.into())
+                    }
                 },
             };
             create_login_rule(session, *number, rule)

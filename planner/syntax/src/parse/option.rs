@@ -46,6 +46,14 @@ const PHRASES: &[&[&str]] = &[
     &["REQUEST", "TIMEOUT"],
     &["PORTABLE", "JSON"],
     &["ASSERT", "NOT", "NULL"],
+    &["REQUIRE", "CLAIM"],
+    &["ROLE", "CLAIM"],
+    &["ALLOW", "NOLOGIN"],
+    &["FUNCTIONS", "IN"],
+    &["MAX", "REQUESTS"],
+    &["MAX", "SESSIONS"],
+    &["MAX", "SUBSCRIPTIONS"],
+    &["MAX", "CPU", "PERCENT"],
 ];
 
 /// Options of Materialize's CLUSTERs whose values have a grammar of their own, each with a hint.

@@ -1121,19 +1121,30 @@ fn jwt_rules_keep_their_bytes() {
         (JwtKeys::Jwks("u".into()), &[1, 1, b'u']),
         (JwtKeys::Secret(GlobalId(7)), &[2, 7]),
     ] {
-        let method = Method::Jwt(
-            JwtOptions {
-                issuer: "i".into(),
-                audience: "a".into(),
-                keys,
-            }
-            .into(),
-        );
+        let method = Method::Jwt(JwtOptions::new("i".into(), Some("a".into()), keys).into());
         assert_eq!(
             repr::codec::encode(0, &method),
             [&[0, 5, 1, b'i', 1, b'a'], last].concat()
         );
     }
+}
+
+#[test]
+fn jwt_rules_with_options_keep_their_bytes() {
+    let mut options = JwtOptions {
+        required_claims: [("c".into(), vec!["v".into()])].into(),
+        role_claim: None,
+        allows_nologin: true,
+        function_schemas: Some(vec!["s".into()]),
+        ..JwtOptions::new("i".into(), None, JwtKeys::Discovered)
+    };
+    options.limits.subscriptions = 7;
+    let method = Method::Jwt(options.into());
+    let bytes = [
+        0, 6, 1, b'i', 0, 0, 5, 0, 1, 1, b'c', 1, 1, b'v', 1, 0, 2, 1, 3, 1, 1, 1, b's', 4, 50,
+        100, 7, 25,
+    ];
+    assert_eq!(repr::codec::encode(0, &method), bytes);
 }
 
 #[test]

@@ -8,13 +8,14 @@ use catalog::logins::{JwtKeys, JwtOptions, LoginRule};
 use connect::http::{self, HttpError};
 use host::{Instant, within};
 use parking_lot::Mutex;
-use repr::error::Result;
+use repr::error::{Cause, Result};
 use repr::{SqlError, SqlState};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// Or sooner, if the key set has a shorter `max-age`.
 const REFRESH_EVERY: Duration = Duration::from_secs(600);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// Anybody can send a token with an unknown key id, so such tokens cause few requests.
@@ -94,7 +95,8 @@ impl Issuers {
                 SqlState::CANNOT_CONNECT_NOW,
                 "the keys of the token's issuer cannot be fetched",
             )
-            .with_hint("Try again later. The node's log has the reason.")),
+            .with_hint("Try again later. The node's log has the reason.")
+            .with_cause(Cause::RetryAfter(RETRY_AFTER.as_secs() as u32))),
             keys => Ok(keys.unwrap_or_default()),
         }
     }
@@ -140,16 +142,12 @@ impl Issuer {
             .await
             .unwrap_or(Err(FetchError::Timeout));
         let was_failing = std::mem::replace(&mut schedule.is_failing, fetched.is_err());
-        schedule.refresh_at = Some(
-            clock.now()
-                + if fetched.is_ok() {
-                    REFRESH_EVERY
-                } else {
-                    RETRY_AFTER
-                },
-        );
+        let pause = fetched
+            .as_ref()
+            .map_or(RETRY_AFTER, |(_, max_age)| max_age.unwrap_or(REFRESH_EVERY));
+        schedule.refresh_at = Some(clock.now() + pause.clamp(RETRY_AFTER, REFRESH_EVERY));
         match fetched {
-            Ok(keys) => *self.keys.lock() = keys.into(),
+            Ok((keys, _)) => *self.keys.lock() = keys.into(),
             Err(_) if was_failing => {}
             Err(error) => {
                 tracing::warn!(%error, issuer = ?options.issuer, "could not fetch the keys of a token issuer")
@@ -158,10 +156,13 @@ impl Issuer {
     }
 }
 
+/// Keys, and for how long they may be cached.
+type KeySet = (Vec<Key>, Option<Duration>);
+
 fn fetch<'a>(
     adapter: &Adapter,
     options: &'a JwtOptions,
-) -> host::BoxFuture<'a, Result<Vec<Key>, FetchError>> {
+) -> host::BoxFuture<'a, Result<KeySet, FetchError>> {
     let guard = adapter
         .upstream_context(&adapter.env().storage().view())
         .guard();
@@ -173,17 +174,20 @@ fn fetch<'a>(
                 "{}/.well-known/openid-configuration",
                 options.issuer.trim_end_matches('/')
             );
-            let configuration: Value = serde_json::from_slice(&http::get(&url, &guard).await?)?;
+            let configuration: Value =
+                serde_json::from_slice(&http::get(&url, &guard).await?.body)?;
             configuration["jwks_uri"]
                 .as_str()
                 .filter(|_| configuration["issuer"] == options.issuer)
                 .ok_or(FetchError::Configuration)?
                 .to_owned()
         };
-        let key_set: Value = serde_json::from_slice(&http::get(&url, &guard).await?)?;
-        key_set["keys"]
-            .is_array()
-            .then(|| keys::of_json(&key_set))
-            .ok_or(FetchError::NoKeySet)
+        let document = http::get(&url, &guard).await?;
+        let key_set: Value = serde_json::from_slice(&document.body)?;
+        let keys = match key_set["keys"].is_array() {
+            true => keys::of_json(&key_set),
+            false => keys::of_certificates(&key_set).ok_or(FetchError::NoKeySet)?,
+        };
+        Ok((keys, document.max_age))
     })
 }

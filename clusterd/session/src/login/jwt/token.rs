@@ -6,9 +6,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use catalog::logins::JwtOptions;
 use serde_json::Value;
 
-pub(in crate::login) const TOKEN_BYTES_MAX: usize = 8 << 10;
+/// Microsoft Entra lists up to 200 groups in a token.
+pub(in crate::login) const TOKEN_BYTES_MAX: usize = 32 << 10;
 /// The issuer's clock may be ahead by so much.
 const SKEW_SECONDS: f64 = 60.0;
+const LOGOUT_EVENT: &str = "http://schemas.openid.net/event/backchannel-logout";
 
 /// Why a token is refused. Its holder is told.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
@@ -17,7 +19,9 @@ pub(super) enum Defect {
     TooLong,
     #[error("The token is not a signed JSON Web Token.")]
     Malformed,
-    #[error("No authentication rule has the token's issuer and audience.")]
+    #[error(
+        "No authentication rule has the token's issuer and audience, and accepts its other claims."
+    )]
     NoRule,
     #[error("No key of the issuer verifies the token's signature.")]
     Signature,
@@ -27,6 +31,8 @@ pub(super) enum Defect {
     Expired,
     #[error("The token is not valid yet.")]
     NotYetValid,
+    #[error("The token announces a logout.")]
+    Logout,
     #[error("The authentication rule does not allow the token's role.")]
     Role,
     #[error("The token is for another role or rule than the session.")]
@@ -71,12 +77,37 @@ impl<'a> Token<'a> {
     }
 
     pub fn is_for(&self, options: &JwtOptions) -> bool {
-        let audience = &self.claims["aud"];
-        let audiences = audience
-            .as_array()
-            .map_or(std::slice::from_ref(audience), Vec::as_slice);
+        // RFC 7519: a token that names an audience is for nobody else.
+        let has_audience = options
+            .audience
+            .as_ref()
+            .map_or(self.claims["aud"].is_null(), |audience| {
+                self.has("aud", audience)
+            });
+        let mut required = options.required_claims.iter();
         self.claims["iss"] == options.issuer
-            && audiences.iter().any(|named| *named == options.audience)
+            && has_audience
+            && required.all(|(claim, values)| values.iter().any(|value| self.has(claim, value)))
+    }
+
+    /// Whether a claim is this value, or a list with it.
+    fn has(&self, claim: &str, wanted: &str) -> bool {
+        let claim = &self.claims[claim];
+        let values = claim
+            .as_array()
+            .map_or(std::slice::from_ref(claim), Vec::as_slice);
+        values.iter().any(|value| match value {
+            Value::String(text) => text == wanted,
+            Value::Bool(is) => wanted.parse() == Ok(*is),
+            Value::Null | Value::Number(_) | Value::Array(_) | Value::Object(_) => false,
+        })
+    }
+
+    /// A logout token of OpenID Connect has the issuer, the audience and the subject of a login.
+    fn is_logout(&self) -> bool {
+        let kind = self.header["typ"].as_str().unwrap_or_default();
+        kind.to_ascii_lowercase().ends_with("logout+jwt")
+            || self.claims["events"].get(LOGOUT_EVENT).is_some()
     }
 
     /// The claims and the time of expiry, if the token is genuine and valid now. Times are
@@ -88,6 +119,9 @@ impl<'a> Token<'a> {
                 && key.verifies(algorithm, self.signed.as_bytes(), &self.signature)
         }) {
             return Err(Defect::Signature);
+        }
+        if self.is_logout() {
+            return Err(Defect::Logout);
         }
         let (now, expires) = (
             now_us as f64 / 1e6,
