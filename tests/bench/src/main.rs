@@ -27,6 +27,7 @@ mod network;
 mod nexmark;
 mod oltp;
 mod one_shot;
+mod pages;
 mod postgres;
 mod processor;
 mod reads;
@@ -119,6 +120,8 @@ enum Command {
     /// Subscriptions on sockets under a membership policy, beside PostgreSQL with LISTEN and a
     /// pool.
     Live(live::Options),
+    /// Usual policies and pages at two sizes of the data, and beside a user who overloads the node.
+    Pages(pages::Options),
 }
 
 #[tokio::main]
@@ -155,6 +158,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Steady(options) => steady::run(&options).await,
         Command::Mesh(options) => mesh::run(&options).await,
         Command::Live(options) => live::run(&options).await,
+        Command::Pages(options) => pages::run(&options).await,
         Command::Views(options) => views::run(&options).await,
         Command::Spellings(options) => spellings::run(&options).await,
         #[cfg(target_os = "linux")]
