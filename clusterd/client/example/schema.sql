@@ -27,7 +27,8 @@ alter table members enable row level security;
 create policy own on members for select using (user_id = user_id());
 
 alter table cards enable row level security;
-create policy of_team on cards using (team in (select team from members where user_id = user_id()));
+-- The array is computed once, so a query with a LIMIT reads no more cards than it needs.
+create policy of_team on cards using (team = any (array(select team from members where user_id = user_id())));
 
 alter materialized view totals enable row level security;
 create policy of_team on totals for select using (team in (select team from members where user_id = user_id()));
