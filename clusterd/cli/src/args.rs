@@ -30,7 +30,7 @@ pub enum CliCommand {
     Start(StartArgs),
     /// Run SQL in an interactive shell, or from a script.
     Sql(SqlArgs),
-    /// Print TypeScript types for the functions that an application calls by name.
+    /// Print TypeScript types for the functions of an application.
     Types(TypesArgs),
     /// Start several nodes on this machine, with sample data.
     Demo(DemoArgs),

@@ -9,7 +9,7 @@ use config::StartArgs;
 const WIDTH_MAX: usize = 100;
 
 const BRIEF_TEMPLATE: &str =
-    "{usage-heading} {usage}\n\n{all-args}\nA node has many more flags: see --help.";
+    "{usage-heading} {usage}\n{all-args}\nA node has many more flags: see --help.";
 
 /// The flags of `-h`, each with a description that fits on its line.
 const FIRST_FLAGS: [(&str, &str); 3] = [

@@ -29,6 +29,7 @@ use introspection::dataflows::CatalogNames;
 use optimizer::optimize::bind_mir;
 use plan::Mir;
 use plan::explain::Names;
+use planner::mir::time::reads_time;
 use planner::plans::SubscribePlan;
 use planner::statement::rights::Needs;
 use query::Query;
@@ -324,6 +325,14 @@ async fn begin(
             .as_ref()
             .filter(|plan| is_recent && plan.since <= as_of && plan.is_current(latest.catalog()))
         {
+            // A bridge may be needed later, and a dataflow can follow fewer comparisons with the time.
+            if reads_time(&plan.mir) {
+                let query =
+                    definition.to_query(attempt.adapter, interval, indexes_to_skip(point, as_of));
+                host::block_in_place(|| {
+                    prepare::preparer(attempt).limited(|| query.plan(catalog, attempt.adapter))
+                })??;
+            }
             return Ok(Beginning::Shared(Arc::clone(plan)));
         }
         // The newest state may have compacted the read point.

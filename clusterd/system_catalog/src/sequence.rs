@@ -11,7 +11,7 @@ use planner::builtin::lookup;
 use planner::statement::ddl::sequence::text::{
     identity_of, owner_column, relations_in, with_names,
 };
-use planner::statement::definition::shown::shown_constant;
+use planner::statement::definition::shown::{shown_constant, type_sql};
 use repr::{Datum, GlobalId, SqlType};
 use std::borrow::Cow;
 
@@ -27,10 +27,10 @@ impl<'a> BuiltinCtx<'a> {
     pub(super) fn shown_default<'s>(&self, sql: &'s str, ty: &SqlType) -> Cow<'s, str> {
         let inside = sql.strip_prefix('\'').and_then(|s| s.strip_suffix('\''));
         if inside.is_some_and(|text| !text.replace("''", "").contains('\'')) {
-            let typed = format!("{sql}::{}", name_in_cast(ty));
+            let typed = format!("{sql}::{}", name_in_cast(self.catalog, ty));
             // A constant of type regclass is a number, too.
             let named = with_names(self.catalog, &typed, |item| self.is_visible(item));
-            return Cow::Owned(named.into_owned());
+            return Cow::Owned(self.with_short_types(named.into_owned()));
         }
         if let Some(constant) = shown_constant(self.catalog, sql) {
             return Cow::Owned(self.with_short_types(constant));
@@ -68,11 +68,12 @@ impl<'a> BuiltinCtx<'a> {
 
 /// The type's name without a length. That of `character` would mean one character, and cut the
 /// constant.
-fn name_in_cast(ty: &SqlType) -> String {
+fn name_in_cast(catalog: &catalog::Catalog, ty: &SqlType) -> String {
     match ty {
         SqlType::Char(_) => "bpchar".to_owned(),
         SqlType::Bit(_) => SqlType::Bit(None).pg_name(),
-        SqlType::Array(element) => format!("{}[]", name_in_cast(element)),
+        SqlType::Array(element) => format!("{}[]", name_in_cast(catalog, element)),
+        SqlType::Enum(_) | SqlType::Composite(_) => type_sql(catalog, ty),
         other => other.base_name(),
     }
 }

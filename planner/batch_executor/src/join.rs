@@ -271,7 +271,12 @@ impl<'q> Query<'q> {
         let (mut of_inputs, mut of_several) = (vec![], Restriction::clone(only));
         for at in 0..inputs.len() {
             let over_input = |e: &ScalarExpr| classes.over_input(e, at);
-            of_inputs.push(only.split(&over_input).0);
+            let mut own = only.split(&over_input).0;
+            // The driver of a page was read with these keys, and its rows were kept under the same conditions.
+            if own.is_of_page() {
+                own.extend(self.keys_of_selective_inputs(inputs, &classes, at)?);
+            }
+            of_inputs.push(own);
             of_several = of_several.split(&over_input).1;
         }
         let Some(mut read) = self.inputs(inputs, &of_inputs, &classes)? else {

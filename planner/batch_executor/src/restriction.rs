@@ -78,6 +78,11 @@ impl Restriction {
         self.0.is_empty()
     }
 
+    /// Whether it keeps the first rows of an order.
+    pub fn is_of_page(&self) -> bool {
+        self.0.iter().any(|condition| condition.order.is_some())
+    }
+
     fn push(&mut self, operands: Vec<ScalarExpr>, test: ScalarExpr, known: Option<KnownKeys>) {
         if !operands.iter().any(can_fail) {
             self.0.push(Condition {

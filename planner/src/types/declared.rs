@@ -264,7 +264,7 @@ pub fn full_name(catalog: &Catalog, ty: &UserType) -> String {
 }
 
 /// A type as SQL names it for every session: users' types with their schema.
-pub(crate) fn type_sql(catalog: &Catalog, ty: &SqlType) -> String {
+pub fn type_sql(catalog: &Catalog, ty: &SqlType) -> String {
     match ty {
         SqlType::Array(element) => format!("{}[]", type_sql(catalog, element)),
         SqlType::Enum(_) | SqlType::Composite(_) => {

@@ -247,7 +247,10 @@ fn subscribe_keeps_to_the_limits_of_the_session() {
         for (statement, expected) in [
             (past.as_str(), "53400"),
             ("subscribe (select 1)", "00000"),
-            ("subscribe (select n from big where mz_now() > n)", "53400"),
+            (
+                "subscribe (with recursive r (n) as (select 1 union select n from big join r using (n)) table r)",
+                "53400",
+            ),
             (
                 "subscribe (select count(*) from big a, big b, big c where a.n + b.n <> c.n)",
                 "53400",

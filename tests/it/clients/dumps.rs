@@ -166,3 +166,18 @@ fn a_subscription_ends_when_a_column_changes_its_type() {
         );
     });
 }
+
+#[test]
+fn the_default_of_a_parameter_names_the_schema_of_its_type() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql_after("create type mood as enum ('calm'); create function f(m mood default 'calm') returns int return 1").await;
+        let shown = "select pg_get_function_arguments('public.f'::regproc)";
+        assert_eq!(column(&sql, shown).await, "m mood DEFAULT 'calm'::mood");
+        sql.run("set search_path = ''").await.expect("a setting");
+        assert_eq!(
+            column(&sql, shown).await,
+            "m public.mood DEFAULT 'calm'::public.mood"
+        );
+    });
+}

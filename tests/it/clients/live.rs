@@ -243,7 +243,8 @@ fn costly_queries_share_a_dataflow_within_the_limit_of_their_role() {
             .subscribe(&[(query, json!([1]))])
             .await
             .expect("sent");
-        assert_eq!(code(second.sync().await), "53400");
+        second.sync().await.expect("a paced subscription");
+        assert_eq!((second.rows(1).line().as_str(), dataflows()), ("6000", 1.0));
         drop((first, second));
         until("the dataflow ends", async || dataflows() == 0.0).await;
     });

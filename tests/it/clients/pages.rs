@@ -325,3 +325,26 @@ fn a_read_around_the_error_of_a_view_meets_no_row_that_the_view_lacks() {
         assert_eq!(page(&node, 7, &[query]).await.rows(0).line(), "1|1");
     });
 }
+
+#[test]
+fn a_page_below_a_membership_reads_only_its_rows() {
+    run(async {
+        let (_node, sql) = start(
+            "create table members (member int, team int, primary key (member, team));
+             create table cards (id int primary key, team int not null, stage int not null, at int not null);
+             create index on cards (team, stage, at);
+             insert into members values (7, 0);
+             insert into cards select i, i % 2, 1, i from generate_series(1, 4000) i;
+             create view visible with (security_barrier) as
+               select * from cards where team in (select team from members where member = 7)",
+        ).await;
+        for condition in ["team = 0 and stage = 1", "stage = 1"] {
+            let plan = column(&sql, &format!("explain analyze select id from visible where {condition} order by at desc limit 50")).await;
+            assert!(
+                plan.contains("cards by cards_team_stage_at_idx (estimate=50 read=51)")
+                    && !plan.contains("Scan"),
+                "{plan}"
+            );
+        }
+    });
+}

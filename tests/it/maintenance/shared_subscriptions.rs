@@ -303,6 +303,10 @@ fn explain_names_the_method() {
             ),
             (
                 "select * from cards where mz_now() < rank",
+                "changes of public.cards: refresh",
+            ),
+            (
+                "select mz_now() from cards",
                 "a dataflow of its own, because its rows depend on the time",
             ),
         ] {

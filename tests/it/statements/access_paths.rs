@@ -372,7 +372,7 @@ fn writes_find_their_rows_by_indexes_and_see_their_own_changes() {
 }
 
 #[test]
-fn the_error_of_a_view_reaches_a_query_that_reads_none_of_its_rows() {
+fn the_error_of_a_view_reaches_the_queries_that_may_need_its_row() {
     run(async {
         let node = Node::start();
         let setup =
@@ -380,12 +380,13 @@ fn the_error_of_a_view_reaches_a_query_that_reads_none_of_its_rows() {
              create materialized view m as select id, 1 / n as q from t";
         let sql = node.sql_after(setup).await;
         for query in [
-            "select * from m where id > 5",
+            "select * from m where id > 1",
             "select * from m order by id limit 1",
-            "select * from t join m using (id) where t.n = 9",
+            "select * from t join m using (id) where t.n = 0",
         ] {
             assert!(refusal(&sql, query).await.starts_with("22012"), "{query}");
         }
+        assert_eq!(column(&sql, "select * from m where id > 5").await, "");
     });
 }
 

@@ -8,7 +8,7 @@ use crate::func;
 use crate::names::Relation;
 use crate::query::{self, QueryContext, desc_scope, relation_hir};
 use crate::scope::{Scope, ScopeColumn};
-use crate::types::declared::type_sql;
+pub use crate::types::declared::type_sql;
 use catalog::Catalog;
 use plan::scalar::func::quote_literal;
 use repr::{GlobalId, RelationDesc, SqlType};
