@@ -270,7 +270,8 @@ mod tests {
     use clap::{Args, Command, FromArgMatches};
 
     fn target(args: &str, variables: &[(&str, &str)]) -> String {
-        let command = ConnectionArgs::augment_args(Command::new("sql")).no_binary_name(true);
+        let command = ConnectionArgs::augment_args(Command::new("sql").disable_help_flag(true))
+            .no_binary_name(true);
         let matches = command.get_matches_from(args.split_whitespace());
         let variable = |name: &str| {
             let found = variables.iter().find(|(known, _)| *known == name);
