@@ -27,10 +27,12 @@ impl<'a> BuiltinCtx<'a> {
     pub(super) fn shown_default<'s>(&self, sql: &'s str, ty: &SqlType) -> Cow<'s, str> {
         let inside = sql.strip_prefix('\'').and_then(|s| s.strip_suffix('\''));
         if inside.is_some_and(|text| !text.replace("''", "").contains('\'')) {
-            let typed = format!("{sql}::{}", name_in_cast(self.catalog, ty));
+            // Only the cast is shortened: the string is the user's text.
+            let cast = self.with_short_types(format!("::{}", name_in_cast(self.catalog, ty)));
+            let typed = format!("{sql}{cast}");
             // A constant of type regclass is a number, too.
             let named = with_names(self.catalog, &typed, |item| self.is_visible(item));
-            return Cow::Owned(self.with_short_types(named.into_owned()));
+            return Cow::Owned(named.into_owned());
         }
         if let Some(constant) = shown_constant(self.catalog, sql) {
             return Cow::Owned(self.with_short_types(constant));

@@ -174,6 +174,11 @@ fn the_default_of_a_parameter_names_the_schema_of_its_type() {
         let sql = node.sql_after("create type mood as enum ('calm'); create function f(m mood default 'calm') returns int return 1").await;
         let shown = "select pg_get_function_arguments('public.f'::regproc)";
         assert_eq!(column(&sql, shown).await, "m mood DEFAULT 'calm'::mood");
+        sql.run("create function g(t text default 'a::public.mood') returns int return 1")
+            .await
+            .expect("a function");
+        let text = column(&sql, "select pg_get_function_arguments('g'::regproc)").await;
+        assert_eq!(text, "t text DEFAULT 'a::public.mood'::text");
         sql.run("set search_path = ''").await.expect("a setting");
         assert_eq!(
             column(&sql, shown).await,
