@@ -329,9 +329,7 @@ async fn begin(
             if reads_time(&plan.mir) {
                 let query =
                     definition.to_query(attempt.adapter, interval, indexes_to_skip(point, as_of));
-                host::block_in_place(|| {
-                    prepare::preparer(attempt).limited(|| query.plan(catalog, attempt.adapter))
-                })??;
+                plan_dataflow(attempt, query, catalog)?;
             }
             return Ok(Beginning::Shared(Arc::clone(plan)));
         }
@@ -351,9 +349,7 @@ async fn begin(
             is_past,
             ..definition.to_query(attempt.adapter, interval, indexes_to_skip(point, as_of))
         };
-        let planned = host::block_in_place(|| {
-            prepare::preparer(attempt).limited(|| query.plan(catalog, attempt.adapter))
-        })??;
+        let planned = plan_dataflow(attempt, query, catalog)?;
         interval.as_of = planned.begin(as_of, point);
         chosen_view(
             attempt.adapter,
@@ -378,4 +374,15 @@ async fn begin(
         begin: interval.as_of,
         start,
     })
+}
+
+/// Plans within the session's limits.
+fn plan_dataflow(
+    attempt: &Attempt<'_>,
+    query: Query,
+    catalog: &catalog::Catalog,
+) -> Result<query::Planned> {
+    host::block_in_place(|| {
+        prepare::preparer(attempt).limited(|| query.plan(catalog, attempt.adapter))
+    })?
 }
