@@ -326,7 +326,8 @@ async fn begin(
             .filter(|plan| is_recent && plan.since <= as_of && plan.is_current(latest.catalog()))
         {
             // A bridge may be needed later, and a dataflow can follow fewer comparisons with the time.
-            if reads_time(&plan.mir) {
+            // A subscriber cannot rewrite a policy, and so gets that error only if it needs the bridge.
+            if reads_time(&plan.mir) && !plan.has_barrier() {
                 let query =
                     definition.to_query(attempt.adapter, interval, indexes_to_skip(point, as_of));
                 plan_dataflow(attempt, query, catalog)?;

@@ -238,13 +238,10 @@ impl SharedPlan {
                 .is_none_or(|cluster| cluster.replicas.is_empty())
         };
         // Such a dataflow ends at once, but a policy that hides all rows may change.
-        let mut has_barrier = false;
-        self.definition
-            .query
-            .visit(&mut |node| has_barrier |= matches!(node, Mir::Barrier { .. }));
         self.needs_dataflow
             .or_else(|| {
-                (!has_barrier && self.inputs.iter().all(is_constant)).then_some("it reads no table")
+                (!self.has_barrier() && self.inputs.iter().all(is_constant))
+                    .then_some("it reads no table")
             })
             .or_else(|| {
                 self.inputs
@@ -252,6 +249,15 @@ impl SharedPlan {
                     .any(is_stopped)
                     .then_some("a cluster that it reads has no replica")
             })
+    }
+
+    /// Whether a policy applies to the query.
+    pub fn has_barrier(&self) -> bool {
+        let mut found = false;
+        self.definition
+            .query
+            .visit(&mut |node| found |= matches!(node, Mir::Barrier { .. }));
+        found
     }
 
     /// Whether the query only filters and maps the rows of one relation.
