@@ -25,7 +25,7 @@ use repr::{ColumnType, Datum, GlobalId, Row, RowPacker, SqlError};
 use std::collections::BTreeMap;
 
 /// The cost of a row that is read where an index says: it is seldom in a cache.
-const JUMP_COST: u64 = 6;
+pub(super) const JUMP_COST: u64 = 6;
 /// The cost of a row in an index that has the rows themselves.
 const CLUSTERED_COST: u64 = 2;
 /// The cost of starting a further span.
@@ -378,19 +378,18 @@ impl<'q> AccessPlanner<'q> {
         Ok(best)
     }
 
-    /// Replaces a scan by an index that costs a little more in all, for a reader that may stop early. The
-    /// scan might pass most other rows before it finds the first one.
+    /// Replaces a scan by an index that costs more in all, for a reader that may stop early. The scan might
+    /// pass most other rows before it finds the first one. Jumps to rows on disk are too dear for that.
     pub fn prefer_early_rows(
         &self,
         stored: Stored<'q>,
         conditions: &[ScalarExpr],
         access: &mut Access<'q>,
     ) -> Result<(), SqlError> {
-        const COST_FACTOR_MAX: u64 = 4;
         if access.is_scan()
             && access.matching < access.rows
             && let Some(indexed) = self.by_index(stored, conditions, access.rows)?
-            && indexed.cost <= COST_FACTOR_MAX * access.cost
+            && indexed.cost <= JUMP_COST * access.cost
         {
             *access = indexed;
         }

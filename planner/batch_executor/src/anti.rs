@@ -3,30 +3,30 @@
 //! A plan that can be maintained says this as "all rows, less those that a join finds". Here a row
 //! is looked up instead.
 
-use super::access::Stored;
-use super::expressions::{canonical, conditions, is_not_null, narrowed, over_input, permuted};
+use super::expressions::permuted;
+use super::key_lookup::{IndexMatch, canonical_like, is_unique_by, with_duplicates};
 use super::pipeline::{Pipeline, Source, Step, split};
 use super::restriction::Restriction;
-use super::side::lookup_cast;
+
 use super::sideways::{KEYS_MAX, KeyPair};
 use super::spill::join::JoinKind;
 use super::spill::spool::Materialized;
-use super::{AccessPlanner, IndexKind, OpenIndex, OpenedIndex, Query, Span};
+use super::{AccessPlanner, OpenIndex, OpenedIndex, Query, Span};
 use plan::mfp::{Mfp, MfpPlan};
 use plan::mir::Mir;
 use plan::scalar::ScalarExpr;
-use repr::{GlobalId, SqlError};
+use repr::SqlError;
 use std::ops::Range;
 
 /// The rows of `base` that pass `block`, and for which `by` has no row with the same key.
 pub(super) struct AntiJoin<'m> {
-    base: &'m Mir,
-    block: Mfp,
-    by: &'m Mir,
+    pub base: &'m Mir,
+    pub block: Mfp,
+    pub by: &'m Mir,
     /// Pairs of expressions: over the output of `block`, and over `by`.
-    key: Vec<(ScalarExpr, ScalarExpr)>,
+    pub key: Vec<(ScalarExpr, ScalarExpr)>,
     /// What becomes of those rows.
-    then: Mfp,
+    pub then: Mfp,
 }
 
 /// Reading a row of a relation costs so much less than finding one.
@@ -34,19 +34,6 @@ const WORTH: u64 = 8;
 
 /// For so many rows the matches are counted.
 const COUNTED_ROWS: usize = 16;
-
-/// An index that begins with the columns of a key.
-struct IndexMatch {
-    id: GlobalId,
-    index: usize,
-    has_one_match: bool,
-    /// Keeps the rows of the relation that match.
-    block: Mfp,
-    /// Where each column of the index is in the key.
-    order: Vec<usize>,
-    /// The values to look up, over the key in that order.
-    lookup: Vec<ScalarExpr>,
-}
 
 /// The inputs of a union that together are such rows, and the others.
 pub(super) fn unmatched(inputs: &[Mir]) -> (Vec<AntiJoin<'_>>, Vec<&Mir>) {
@@ -114,9 +101,8 @@ fn less<'m>(all: &'m Mir, outer: &Mfp, join: &'m Mir) -> Option<AntiJoin<'m>> {
         };
         let key: Vec<_> = equivalences.iter().map(pair).collect::<Option<_>>()?;
         let by = unarranged(&inputs[right]);
-        let is_known = |c: &usize| key.iter().any(|(_, of)| *of == ScalarExpr::Column(*c));
         // Else a row would be taken away several times.
-        if by.keys().iter().any(|unique| unique.iter().all(is_known)) {
+        if is_unique_by(by, &key) {
             return Some(AntiJoin {
                 base,
                 block,
@@ -136,22 +122,6 @@ fn local(class: &[ScalarExpr], of: &Range<usize>) -> Option<ScalarExpr> {
         !support.is_empty() && support.iter().all(|c| of.contains(c))
     };
     Some(permuted(class.iter().find(within)?, &|c| c - of.start))
-}
-
-/// A block over a plan that has the same rows as this one, but may repeat them.
-fn with_duplicates(plan: &Mir) -> (Mfp, &Mir) {
-    if let Mir::Reduce {
-        input,
-        group_key,
-        aggregates,
-    } = plan
-        && aggregates.is_empty()
-    {
-        let (block, base) = Mfp::extract_from(input);
-        let outputs = block.output_arity()..block.output_arity() + group_key.len();
-        return (block.map(group_key.iter().cloned()).project(outputs), base);
-    }
-    Mfp::extract_from(plan)
 }
 
 /// The plan below its arrangements.
@@ -177,18 +147,18 @@ impl<'q> Query<'q> {
             then,
         } = of;
         let width = key.len();
-        let indexed = self.planner.indexed(by, &key)?;
+        let indexed = self.planner.index_for_key(with_duplicates(by), &key)?;
         let key = match &indexed {
             Some(indexed) => indexed.order.iter().map(|at| key[*at].clone()).collect(),
             None => key,
         };
         let (own, other): (Vec<_>, Vec<_>) = key.into_iter().unzip();
         let types = by.types();
-        let canonical =
-            |e: ScalarExpr, like: &ScalarExpr| canonical(e, &like.typ(&types).ty.without_typmod());
-        let own = own.into_iter().zip(&other);
-        let own: Vec<_> = own.map(|(e, like)| canonical(e, like)).collect();
-        let other: Vec<_> = other.iter().map(|e| canonical(e.clone(), e)).collect();
+        let own = own.iter().zip(&other);
+        let own: Vec<_> = own
+            .map(|(e, like)| canonical_like(e, like, &types))
+            .collect();
+        let other: Vec<_> = other.iter().map(|e| canonical_like(e, e, &types)).collect();
 
         let (only, then) = only.below(self.planner.at_this_time(then));
         let known = only.split(&|e| Some(permuted(e, &|c| c + width))).0;
@@ -240,17 +210,17 @@ impl<'q> Query<'q> {
         &self,
         input: &mut Pipeline<'q>,
         arity: usize,
-        indexed: IndexMatch,
+        indexed: IndexMatch<'q>,
     ) -> Result<Option<Step<'q>>, SqlError> {
         let IndexMatch {
-            id,
+            stored,
             index,
             has_one_match,
             block,
             order,
             lookup,
         } = indexed;
-        let (relations, key) = (self.env.relations, order.len());
+        let (id, relations, key) = (stored.id, self.env.relations, order.len());
         let OpenedIndex::Local(mut from) = relations.open(id, index)? else {
             return Ok(None);
         };
@@ -303,53 +273,6 @@ impl<'q> Query<'q> {
 }
 
 impl<'q> AccessPlanner<'q> {
-    /// The index of a relation whose first parts are those of the key.
-    fn indexed(
-        &self,
-        by: &'q Mir,
-        key: &[(ScalarExpr, ScalarExpr)],
-    ) -> Result<Option<IndexMatch>, SqlError> {
-        let (block, base) = with_duplicates(by);
-        let parts = key.iter().map(|(_, other)| over_input(&block, other));
-        let parts: Option<Vec<ScalarExpr>> = parts.collect();
-        let Some((stored, parts)) = Stored::of(base).zip(parts) else {
-            return Ok(None);
-        };
-        let mut conditions = conditions(&block);
-        conditions.extend(parts.iter().map(is_not_null));
-        let indexes = self.env.relations.indexes(stored.id);
-        let mut indexes: Vec<_> = indexes.iter().enumerate().collect();
-        indexes.sort_by_key(|(_, index)| index.key.len());
-        for (at, index) in indexes {
-            let place = |part| {
-                let mut each = parts.iter().enumerate();
-                each.find_map(|(at, e)| Some((at, lookup_cast(part, e, stored)?)))
-            };
-            let places = index.key.iter().take(parts.len()).map_while(place);
-            let (order, casts): (Vec<usize>, Vec<_>) = places.unzip();
-            let lookup = casts.iter().enumerate().map(|(at, cast)| match cast {
-                Some(widening) => {
-                    let wide = parts[order[at]].typ(stored.types).ty;
-                    narrowed(ScalarExpr::Column(at), widening, &wide)
-                }
-                None => ScalarExpr::Column(at),
-            });
-            let is_whole = !order.is_empty() && (0..parts.len()).all(|at| order.contains(&at));
-            if is_whole && self.can_look_up(stored, at, index, &conditions)? {
-                return Ok(Some(IndexMatch {
-                    id: stored.id,
-                    index: at,
-                    has_one_match: index.kind == IndexKind::Unique
-                        && order.len() == index.key.len(),
-                    block,
-                    lookup: lookup.collect(),
-                    order,
-                }));
-            }
-        }
-        Ok(None)
-    }
-
     /// About how many rows a pipeline starts from; the greatest number if that is unknown.
     fn source_rows(&self, input: &Pipeline<'_>) -> Result<u64, SqlError> {
         Ok(match &input.source {

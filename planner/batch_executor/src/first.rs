@@ -8,19 +8,20 @@
 //! | a stored relation | an index that has the order: `ordered` |
 //! | a remote relation | a top-k on the nodes that have it |
 //! | a join, with a group for each row of one input | the same index for each row: `probe` |
+//! | joins that add no rows, without groups | an index that has the order, and lookups: `nested_loop` |
 //! | anything else, without groups | growing pages of the relation that gives the order: `paging` |
 
 use super::access::{Access, LocalPath, Path, Stored};
 use super::expressions::{conditions, over_input};
 use super::ordered::{OrderedAccess, is_fixed};
-use super::pipeline::Pipeline;
+use super::pipeline::{Pipeline, PipelineDriver, Step};
 use super::restriction::Restriction;
 use super::spill::spool::Spool;
 use super::{AccessPlanner, Next, PathChoice, Query, Span};
-use plan::mfp::{Mfp, MfpPlan, MfpScratch};
+use plan::mfp::{Mfp, MfpPlan};
 use plan::mir::{ColumnOrder, Mir};
 use plan::scalar::ScalarExpr;
-use repr::{Datum, RowPacker, SqlError, SqlType};
+use repr::{Datum, GlobalId, RowRef, SqlError, SqlType};
 
 /// Smaller relations are read whole: an index in memory would first have to be sorted.
 const SMALL_ROWS: u64 = 256;
@@ -127,7 +128,10 @@ impl<'q> Query<'q> {
         if !first.group.is_empty() {
             return self.probe_first(base, block, only, first);
         }
-        self.first_by_pages(base, block, only, first)
+        match self.first_by_nested_loop(base, block, only, first)? {
+            None => self.first_by_pages(base, block, only, first),
+            rows => Ok(rows),
+        }
     }
 
     fn first_stored(
@@ -156,11 +160,11 @@ impl<'q> Query<'q> {
             let rows = top.map(|top| self.fetch(stored.id, index, top, None, chosen.rows));
             return rows.transpose();
         }
-        let Some((ordered, (by, spans))) = ordered.as_ref().and_then(|of| Some((of, of.local()?)))
+        let Some((ordered, (by, _))) = ordered.as_ref().and_then(|of| Some((of, of.local()?)))
         else {
             return Ok(None);
         };
-        self.note_access(stored.id, &ordered.access);
+
         // The estimate may be wrong, because the rows that pass the filter may all be at the far end.
         // So the index is given up when it has cost as much as the other path.
         let rows_max = match self.env.paths == PathChoice::Indexes {
@@ -169,17 +173,35 @@ impl<'q> Query<'q> {
                 (unordered.cost / self.planner.row_cost(stored.id, by)).max(ordered.access.rows)
             }
         };
-        let plan = MfpPlan::with_ctx(block.clone(), self.env.ctx.clone());
+        let step = Step::Block(MfpPlan::with_ctx(block, self.env.ctx.clone()));
+        self.read_first(stored.id, ordered, &[step], rows_max)
+    }
+
+    /// Reads an index on this node until the wanted rows have passed the steps, which must add no rows.
+    /// `None` if that takes more work than `rows_max`.
+    pub fn read_first(
+        &mut self,
+        id: GlobalId,
+        ordered: &OrderedAccess<'q, '_>,
+        steps: &[Step<'q>],
+        rows_max: u64,
+    ) -> Result<Option<Pipeline<'q>>, SqlError> {
+        let Some((by, spans)) = ordered.local() else {
+            return Ok(None);
+        };
+        self.note_access(id, &ordered.access);
         let rows = self.within_work(rows_max, |query| {
-            let (mut scratch, mut packer) = (MfpScratch::new(), RowPacker::new());
-            let mut rows = Spool::new(&query.memory);
-            let mut take = |row: repr::RowRef<'_>, diff| {
-                packer.clear();
-                if !plan.evaluate_into(row, &mut scratch, &mut packer)? {
-                    return Ok(None);
-                }
-                rows.push(packer.as_row_ref(), diff)?;
-                Ok(Some(Next::More))
+            let (mut driver, mut rows) = (
+                PipelineDriver::new(query.runner, steps),
+                Spool::new(&query.memory),
+            );
+            let mut take = |row: RowRef<'_>, diff| {
+                let mut passed = None;
+                driver.take_counted(row, diff, &mut |row, diff| {
+                    rows.push(row, diff)?;
+                    Ok(*passed.insert(Next::More))
+                })?;
+                Ok(passed)
             };
             (ordered.fit).read(&ordered.index, by, spans, query.runner, &mut take)?;
             rows.finish()

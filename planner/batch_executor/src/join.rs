@@ -108,6 +108,11 @@ impl<'m> Classes<'m> {
         members.find(|e| !is_constant(e) && reads_only(e, within))
     }
 
+    /// The conditions that the members of each class are equal, and not NULL.
+    pub fn equalities(&self) -> Vec<ScalarExpr> {
+        Stage::new(self, vec![], &|_| false, &|_| true).tests
+    }
+
     /// A value of which equal ones are identical.
     fn canonical(&self, e: &ScalarExpr) -> ScalarExpr {
         canonical(e.clone(), &e.typ(&self.types).ty.without_typmod())

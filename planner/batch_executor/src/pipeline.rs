@@ -98,6 +98,12 @@ pub(super) enum Step<'q> {
         from: Box<dyn OpenIndex + 'q>,
         found: MfpPlan,
     },
+    /// Goes on with what follows the key, and with the first row of the relation that `found` keeps.
+    IndexSemiJoin {
+        key: usize,
+        from: Box<dyn OpenIndex + 'q>,
+        found: MfpPlan,
+    },
     Count(Counter<'q>),
 }
 
@@ -231,7 +237,7 @@ impl<'q> Pipeline<'q> {
 }
 
 /// Pushes rows through the steps, on one thread.
-struct PipelineDriver<'r> {
+pub(super) struct PipelineDriver<'r> {
     runner: Runner<'r>,
     steps: &'r [Step<'r>],
     scratch: Vec<Scratch>,
@@ -240,7 +246,7 @@ struct PipelineDriver<'r> {
 }
 
 impl<'r> PipelineDriver<'r> {
-    fn new(runner: Runner<'r>, steps: &'r [Step<'r>]) -> Self {
+    pub fn new(runner: Runner<'r>, steps: &'r [Step<'r>]) -> Self {
         let mut scratch = Vec::new();
         scratch.resize_with(steps.len(), Scratch::default);
         PipelineDriver {
@@ -255,6 +261,17 @@ impl<'r> PipelineDriver<'r> {
     #[inline]
     fn take(&mut self, row: RowRef<'_>, diff: Diff, sink: RowSink<'_>) -> Result<Next, SqlError> {
         self.ticks.tick()?;
+        self.take_counted(row, diff, sink)
+    }
+
+    /// For a row that has been counted as work already.
+    #[inline]
+    pub fn take_counted(
+        &mut self,
+        row: RowRef<'_>,
+        diff: Diff,
+        sink: RowSink<'_>,
+    ) -> Result<Next, SqlError> {
         let ticks = &mut self.ticks;
         self.runner
             .push(self.steps, row, diff, &mut self.scratch, ticks, sink)
@@ -513,23 +530,45 @@ impl Runner<'_> {
             }
             Step::IndexAntiJoin { key, from, found } => {
                 let (key, rest) = split(row, *key);
-                let mut is_missing = true;
-                // NULL equals nothing.
-                if !key.iter().any(|value| value.is_null()) {
-                    from.find(key, &mut |read, _| {
-                        ticks.tick()?;
-                        own.row.clear();
-                        is_missing = !found.evaluate_into(read, &mut own.mfp, &mut own.row)?;
-                        Ok(if is_missing { Next::More } else { Next::Enough })
-                    })?;
-                }
-                if is_missing {
-                    self.push(steps, rest, diff, scratch, ticks, sink)
-                } else {
-                    Ok(Next::More)
+                match own.find_first(&**from, key, found, ticks)? {
+                    true => Ok(Next::More),
+                    false => self.push(steps, rest, diff, scratch, ticks, sink),
                 }
             }
+            Step::IndexSemiJoin { key, from, found } => {
+                let (key, rest) = split(row, *key);
+                if !own.find_first(&**from, key, found, ticks)? {
+                    return Ok(Next::More);
+                }
+                own.row.clear();
+                own.row.extend_row(rest);
+                own.row.extend_row(own.found.as_row_ref());
+                self.push(steps, own.row.as_row_ref(), diff, scratch, ticks, sink)
+            }
         }
+    }
+}
+
+impl Scratch {
+    /// Whether the index has a row for the key that the block keeps. `self.found` has its output then.
+    fn find_first(
+        &mut self,
+        index: &dyn OpenIndex,
+        key: RowRef<'_>,
+        block: &MfpPlan,
+        ticks: &mut Ticks<'_>,
+    ) -> Result<bool, SqlError> {
+        let mut is_found = false;
+        // NULL equals nothing.
+        if !key.iter().any(|value| value.is_null()) {
+            index.find(key, &mut |read, _| {
+                ticks.tick()?;
+                self.found.clear();
+                is_found = block.evaluate_into(read, &mut self.mfp, &mut self.found)?;
+                Ok(if is_found { Next::Enough } else { Next::More })
+            })?;
+        }
+        Ok(is_found)
     }
 }
 

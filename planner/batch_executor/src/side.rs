@@ -296,7 +296,16 @@ impl<'q> AccessPlanner<'q> {
             };
             let sample = match &inputs[outer].from {
                 From::Relation { stored, block, .. } => {
-                    self.sample_stored(stored.id, block, SAMPLED_ROWS)?.rows
+                    let mut sample = self.sample_stored(stored.id, block, SAMPLED_ROWS)?.rows;
+                    if sample.is_empty() {
+                        // The rows that a filter drops tell more than a guess.
+                        let mut unfiltered = block.clone();
+                        unfiltered.predicates.clear();
+                        sample = self
+                            .sample_stored(stored.id, &unfiltered, SAMPLED_ROWS)?
+                            .rows;
+                    }
+                    sample
                 }
                 From::Rows(rows) => rows.sample(COUNTED_PROBES)?,
             };

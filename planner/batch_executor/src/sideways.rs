@@ -201,8 +201,9 @@ impl<'q> Query<'q> {
     }
 
     /// Whether the plan has a LIMIT, or an index finds few rows for it.
-    pub fn is_selective(&self, plan: &'q Mir, rows_max: u64) -> Result<bool, SqlError> {
+    pub fn is_selective(&mut self, plan: &'q Mir, rows_max: u64) -> Result<bool, SqlError> {
         let (block, base) = Mfp::extract_from(unarranged(plan));
+        let (block, base) = self.with_subquery_values(block, base)?;
         if let Some(stored) = Stored::of(base) {
             let conditions = conditions(&self.planner.at_this_time(block));
             return Ok(!conditions.is_empty()

@@ -28,6 +28,9 @@ use std::collections::BTreeMap;
 /// How deep [`has_bounded_rows`] looks: an aggregate without GROUP BY is two unions around a reduction.
 const BOUND_DEPTH_MAX: usize = 8;
 
+/// The members of a larger class of a join have too many pairs to be taken as conditions.
+const CLASS_MEMBERS_MAX: usize = 4;
+
 /// The rows of the subqueries that have been computed.
 #[derive(Default)]
 pub(super) struct Subqueries<'q>(Vec<(&'q Mir, Materialized)>);
@@ -102,10 +105,14 @@ impl<'q> Query<'q> {
                 let ty = e.typ(&classes.types).ty;
                 !has_padding(&ty) && !matches!(ty, SqlType::Record(_))
             };
-            if let [left, right] = &class[..]
-                && class.iter().all(is_plain)
-            {
-                filter.push(test("eq", vec![left.clone(), right.clone()]));
+            if class.len() <= CLASS_MEMBERS_MAX && class.iter().all(is_plain) {
+                for (at, left) in class.iter().enumerate() {
+                    filter.extend(
+                        class[at + 1..]
+                            .iter()
+                            .map(|right| test("eq", vec![left.clone(), right.clone()])),
+                    );
+                }
             }
         }
         let mut values = BTreeMap::new();
@@ -116,13 +123,9 @@ impl<'q> Query<'q> {
                 !own.is_empty() && !others.is_empty()
             };
             if filter.iter().any(relates)
-                && has_bounded_rows(plan, &self.scope)
-                && let Some(row) = self.only_row(unarranged(plan))?
+                && let Some(literals) = self.subquery_literals(unarranged(plan))?
             {
-                let literal = |(at, value): (usize, _)| {
-                    (at, ScalarExpr::literal(value, classes.types[at].ty.clone()))
-                };
-                values.extend(columns.clone().zip(row.iter()).map(literal));
+                values.extend(columns.clone().zip(literals));
             }
         }
         let bound = filter.iter().filter_map(|e| with_values(e, &values));
@@ -134,6 +137,77 @@ impl<'q> Query<'q> {
             }
         }
         Ok(only)
+    }
+
+    /// The values of a subquery that reads no outer row, if it has exactly one row.
+    pub fn subquery_literals(
+        &mut self,
+        plan: &'q Mir,
+    ) -> Result<Option<Vec<ScalarExpr>>, SqlError> {
+        if !has_bounded_rows(plan, &self.scope) {
+            return Ok(None);
+        }
+        Ok(self.only_row(plan)?.map(|row| {
+            let values = row.iter().zip(plan.types());
+            values
+                .map(|(value, of)| ScalarExpr::literal(value, of.ty))
+                .collect()
+        }))
+    }
+
+    /// A block over a join of one input with such subqueries, as a block over that input. Other plans stay
+    /// as they are.
+    pub fn with_subquery_values(
+        &mut self,
+        block: Mfp,
+        base: &'q Mir,
+    ) -> Result<(Mfp, &'q Mir), SqlError> {
+        let Mir::Join {
+            inputs,
+            equivalences,
+            ..
+        } = unarranged(base)
+        else {
+            return Ok((block, base));
+        };
+        let large = inputs
+            .iter()
+            .filter(|input| !has_bounded_rows(input, &self.scope));
+        let [large] = Vec::from_iter(large)[..] else {
+            return Ok((block, base));
+        };
+        let (mut columns, arity) = (vec![], large.arity());
+        for input in inputs {
+            if std::ptr::eq(input, large) {
+                columns.extend((0..arity).map(ScalarExpr::Column));
+                continue;
+            }
+            match self.subquery_literals(unarranged(input))? {
+                Some(literals) => columns.extend(literals),
+                None => return Ok((block, base)),
+            }
+        }
+        let mut then = Mfp::identity(columns.len())
+            .filter(Classes::new(inputs, equivalences).equalities())
+            .compose(block);
+        let literals = columns
+            .iter()
+            .cloned()
+            .enumerate()
+            .filter(|(_, e)| is_constant(e));
+        let literals = BTreeMap::from_iter(literals);
+        then.visit_expressions_mut(&mut |e| {
+            if let Some(bound) = with_values(e, &literals) {
+                *e = bound;
+            }
+        });
+        let (own, base) = Mfp::extract_from(unarranged(large));
+        let outputs = arity..arity + columns.len();
+        Ok((
+            self.planner
+                .at_this_time(own.map(columns).project(outputs).compose(then)),
+            base,
+        ))
     }
 
     /// The rows of a join's input, if [`Query::restriction_by_subqueries`] has computed them.

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 /// How many rows a pipeline handles between two checks, at most.
 pub(super) const CHECK_ROWS: u64 = 1024;
 /// No attempt is given less work than this.
-const ATTEMPT_ROWS_MIN: u64 = 128;
+pub(super) const ATTEMPT_ROWS_MIN: u64 = 128;
 
 /// The error of a query that exceeds [`Limits::work_rows_max`](crate::Limits::work_rows_max).
 pub fn out_of_work() -> SqlError {

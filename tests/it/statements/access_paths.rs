@@ -103,6 +103,16 @@ const SELECTIVE: &[&str] = &[
     "select count(*) from orders where id in (select id from orders order by at limit 10)",
     "select c.id, (select json_agg(id order by id) from orders where customer = c.id) from customers c
      order by id limit 10",
+    // Joins that add no rows stop with the page, although few of the first rows come through.
+    "select id from customers c where exists (select from orders where customer = c.id)
+     and not exists (select from orders where customer = c.id and id > 3500) and id > 40 order by id limit 10",
+    "select o.id from orders o join customers c on c.id = o.customer where c.name < 'n4' order by o.at desc limit 15",
+    "select id from customers c where exists (select from orders where customer = c.id
+       and at > (select at from orders where id = 3000)) order by id limit 25",
+    "select id from customers c where id between 7 and 9 and exists (select from orders where customer = c.id
+       and at < (select at from orders where id = 500)) order by name limit 5",
+    "select id from customers c where id = (select customer from orders where id = 9)
+     and exists (select from orders where customer = c.id) order by code limit 5",
 ];
 
 const UNSELECTIVE: &[&str] = &[
@@ -445,6 +455,22 @@ fn a_page_evaluates_no_expression_for_rows_that_a_join_drops() {
         ] {
             assert_eq!(column(&sql, &query).await, expected, "{query}");
         }
+    });
+}
+
+#[test]
+fn a_probe_by_a_range_is_counted_also_for_rare_outer_rows() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table a (id int primary key, owner int, is_open bool); create index on a (id) where is_open;
+             create table b (id int primary key, owner int);
+             insert into a select g, g, g between 101 and 140 and g % 128 > 0 from generate_series(1, 20000) g;
+             insert into b select g, g % 500 from generate_series(1, 4000) g";
+        let sql = node.sql_after(setup).await;
+        let query =
+            "select count(*) from a join b on b.owner = a.owner and b.id > a.id where is_open";
+        let (rows, plan) = rows_read(&sql, query).await;
+        assert!(rows < 5_000, "{plan}");
     });
 }
 
