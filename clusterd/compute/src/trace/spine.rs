@@ -534,6 +534,39 @@ mod tests {
     }
 
     #[test]
+    fn deleted_rows_are_merged_away_once_readers_have_skipped_enough_of_them() {
+        let mut spine = RowSpine::with_exertion(
+            Exertion::default(),
+            None,
+            &Resources::in_memory(&Footprint::default()),
+        );
+        let mut batches = vec![];
+        for (time, rows, diff) in [(0, 10_000, 1i64), (1, 500, -1)] {
+            let update = |key| {
+                (
+                    (Row::pack([Datum::Int64(key)]), Row::empty()),
+                    time,
+                    WideDiff::from(diff),
+                )
+            };
+            let batch = batch_of(&Vec::from_iter((0..rows).map(update)), time, time + 1);
+            batches.push(batch.clone());
+            spine.insert(TraceBatch::Memory(batch));
+        }
+        spine.set_physical_compaction(AntichainRef::new(&[2]));
+        let mut updates_after = |skipped, since| {
+            batches[0].note_skipped(skipped);
+            spine.set_logical_compaction(AntichainRef::new(&[since]));
+            while spine.job.is_some() {
+                spine.work(1_000);
+            }
+            spine.layers.iter().map(Layer::len).sum::<usize>()
+        };
+        assert_eq!(updates_after(10_000, 2), 10_500);
+        assert_eq!(updates_after(500, 3), 9_500);
+    }
+
+    #[test]
     fn merging_changes_nothing_that_can_still_be_told_apart() {
         let mut numbers = Random(5);
         let mut next = |n: u64| numbers.below(n as usize) as u64;
