@@ -16,6 +16,7 @@ mod small_delta;
 mod sorted;
 mod stages;
 mod subscriber;
+mod summary;
 
 use crate::prepare;
 use crate::prepare::authorize::check_usage;
@@ -193,11 +194,14 @@ pub fn explain(attempt: &Attempt<'_>, plan: &SubscribePlan, point: &ReadPoint) -
         ));
     }
     let mut text = "Subscription: shared\n".to_owned();
+    let has_summary = shared.as_ref().is_some_and(|plan| plan.summary.is_some());
     for input in shared.iter().flat_map(|plan| &plan.inputs) {
-        let method = if input.delta.is_some() {
-            "delta"
-        } else {
-            "refresh, or a dataflow of its own if that reads many rows"
+        let method = match (&input.delta, has_summary) {
+            (Some(_), false) => "delta",
+            (Some(_), true) => {
+                "adjustment or refresh, or a dataflow of its own if that reads many rows"
+            }
+            (None, _) => "refresh, or a dataflow of its own if that reads many rows",
         };
         let _ = writeln!(
             text,

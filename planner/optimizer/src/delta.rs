@@ -16,6 +16,7 @@
 //! computes the view from its tables.
 
 mod adjust;
+mod page;
 
 use crate::access::catalog::OptimizerCatalog;
 use crate::optimize::select::calls_routine;
@@ -32,6 +33,8 @@ use planner::mir::{boxed, expr, visit_scalars};
 use planner::statement::changed_rows;
 use repr::{GlobalId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
+
+pub use page::adjusted_page;
 
 /// The most operators of a view, with its bindings expanded, and of its change.
 const VIEW_OPERATORS_MAX: usize = 100;
@@ -71,6 +74,16 @@ pub(crate) fn add_changes(
         }
     });
     is_derived.then_some(deriver.tables)
+}
+
+/// The rows of an aggregation, from its `earlier` ones and the rows that its input has gained and lost since.
+/// The plan fails if these do not decide a group.
+pub fn adjusted_groups(aggregation: &Mir, [earlier, inserted, deleted]: [Mir; 3]) -> Option<Mir> {
+    let mut change = Some(Change {
+        inserted: vec![inserted],
+        deleted: vec![deleted],
+    });
+    adjust::adjusted(&earlier, aggregation, &mut |_| change.take())
 }
 
 /// Whether the relation is a view over a written table.

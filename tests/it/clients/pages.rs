@@ -34,16 +34,13 @@ async fn session(node: &Node, user: usize) -> Sql {
         .expect("a session")
 }
 
+fn runs_by(node: &Node, method: &str) -> f64 {
+    node.server.metrics().expect("the metrics")
+        [&format!("clusterd_subscription_runs_total{{method=\"{method}\"}}")]
+}
+
 fn runs(node: &Node) -> f64 {
-    let metrics = node.server.metrics().expect("the metrics");
-    let of = |method| {
-        metrics
-            .get(&format!(
-                "clusterd_subscription_runs_total{{method=\"{method}\"}}"
-            ))
-            .copied()
-    };
-    of("delta").expect("a metric") + of("refresh").expect("a metric")
+    runs_by(node, "delta") + runs_by(node, "refresh")
 }
 
 async fn assert_current(client: &mut LiveClient, id: usize, user: &Sql, query: &str) {
@@ -87,6 +84,96 @@ fn usual_pages_stay_current_and_ignore_the_writes_of_strangers() {
             }
         }
         assert_eq!(costly, [""; 0]);
+    });
+}
+
+#[test]
+fn pages_and_totals_are_adjusted_unless_a_deletion_leaves_them_open() {
+    run(async {
+        let (node, sql) = start(
+            "create table members (member int, team int, primary key (member, team));
+             create table notes (id int primary key, team int not null, points int, title text);
+             create index on notes (team);
+             insert into members values (7, 1);
+             alter table notes enable row level security;
+             create policy own on notes using (team in (select team from members where member = user_id()));
+             grant select on notes, members to app_user",
+        ).await;
+        let user = session(&node, 7).await;
+        for query in [
+            "select points, title from notes order by points desc nulls last limit 3",
+            "select row_number() over (order by id), id from (select id from notes order by points desc nulls last, id limit 3) n",
+            "select count(*), sum(points), count(points), max(points) from notes",
+            "select id % 2, count(*), max(points) from notes group by 1 having count(*) > 1",
+        ] {
+            all(
+                &sql,
+                &[
+                    "delete from notes",
+                    "insert into notes select i, 1, i / 2 from generate_series(1, 60) i",
+                ],
+            )
+            .await;
+            // Equal subscribers share their steps, and with them the kept rows.
+            let mut clients = [
+                page(&node, 7, &[query]).await,
+                page(&node, 7, &[query]).await,
+            ];
+            for (write, refreshes) in [
+                ("insert into notes values (61, 1, 0)", 1.0),
+                (
+                    "insert into notes values (62, 1, 99), (63, 1, 99), (64, 1, null)",
+                    0.0,
+                ),
+                ("update notes set points = 100 where id = 3", 0.0),
+                ("delete from notes where id in (4, 64)", 0.0),
+                ("delete from notes where points > 90", 1.0),
+                ("insert into notes values (65, 2, 500), (66, 1, 98)", 0.0),
+                ("insert into members values (7, 2)", 0.0),
+                ("insert into notes values (67, 2, 501)", 0.0),
+                ("delete from members where team = 2", 1.0),
+            ] {
+                let before = runs_by(&node, "refresh");
+                all(&sql, &[write]).await;
+                for client in &mut clients {
+                    assert_current(client, 0, &user, query).await;
+                }
+                assert_eq!(
+                    runs_by(&node, "refresh") - before,
+                    refreshes,
+                    "{query}: {write}"
+                );
+            }
+        }
+    });
+}
+
+#[test]
+fn subscribers_with_and_without_deltas_share_their_kept_rows() {
+    run(async {
+        let (node, sql) =
+            start("create table t (n int); insert into t select generate_series(1, 20)").await;
+        let mut cursors = vec![];
+        for execution in ["interpreter", "auto"] {
+            let declare = "declare c cursor for subscribe (select 'total ' || sum(n) from t)";
+            let cursor = node
+                .sql_after(&format!("set clusterd.execution = '{execution}'"))
+                .await;
+            all(&cursor, &["begin", declare, "fetch 1 c"]).await;
+            cursors.push(cursor);
+        }
+        for total in 211..215 {
+            all(&sql, &["insert into t values (1)"]).await;
+            for cursor in &cursors {
+                let changes = column(cursor, "fetch 2 c with (timeout = '9s')").await;
+                assert!(
+                    changes.contains(&format!("|-1|total {}", total - 1)),
+                    "{changes}"
+                );
+                assert!(changes.contains(&format!("|1|total {total}")), "{changes}");
+            }
+            cursors.reverse();
+        }
     });
 }
 
@@ -156,7 +243,10 @@ fn a_costly_subscription_is_paced_until_it_needs_an_index() {
         assert_eq!(client.rows(0).line(), "0");
         all(
             &sql,
-            &["insert into notes select i, i % 1000, 0 from generate_series(20001, 260000) i"],
+            &[
+                "insert into notes select i, i % 1000, 0 from generate_series(20001, 260000) i",
+                "delete from notes where id = 0",
+            ],
         )
         .await;
         let Err(LiveError::Failure { error, .. }) = client.sync().await else {

@@ -1,7 +1,7 @@
 //! Computes the changes of one query from the streams of its inputs.
 //!
-//! A follower keeps no rows, only the [key ranges](batch_executor::KeyRange) on which its result
-//! depends. After a hit it takes a *step*, by one of these methods:
+//! A follower knows the [key ranges](batch_executor::KeyRange) on which its result depends.
+//! After a hit it takes a *step*, by one of these methods:
 //!
 //! ```text
 //! delta      run the query over the changed rows of one input, and watch the ranges of that run, too
@@ -13,6 +13,9 @@
 //! Q(A + a, B) = Q(A, B) + Q(a, B). A query that compares the time is also hit when
 //! that [passes a bound](batch_executor::TimeWindow).
 //!
+//! A refresh that has read many rows for a small result *keeps* that result, and so spares the next one its
+//! first run. A kept [summary](super::summary) is adjusted by a delta instead.
+//!
 //! A follower whose refreshes become costly changes to a dataflow. If its role may have none, it is *paced*:
 //! it goes on with larger refreshes, and rests after each.
 
@@ -20,6 +23,7 @@ use super::definition::{Definition, Interval};
 use super::shared_plan::{SharedPlan, is_get};
 use super::small_delta::{self, DeltaInputs, SharedRows};
 use super::subscriber::Subscriber;
+use super::summary::Summary;
 use crate::prepare::block_in_place_if;
 use crate::query::failed_views::is_of_expression;
 use crate::query::missing_index::missing_index;
@@ -31,7 +35,7 @@ use host::{BoxFuture, Instant, within};
 use optimizer::optimize::{QueryInputs, bind_mir};
 use plan::Mir;
 use plan::memory::Reservation;
-use repr::{Diff, Row, SqlError, SqlState, SqlType, Timestamp};
+use repr::{Diff, GlobalId, Row, SqlError, SqlState, SqlType, Timestamp};
 use session::adapter::subscriptions::{Digest, SharedStep, Step, Stream, Watch, digest};
 use session::statement::output::RESULT_BYTES_MAX;
 use std::collections::BTreeSet;
@@ -50,6 +54,9 @@ const SHARED_STEP_WITHIN: Duration = Duration::from_secs(1);
 const DELTA_ROWS_PER_CHANGE: u64 = 16;
 /// Deltas only add ranges. After so many, a refresh drops those that are no longer needed.
 const ADDED_RANGES_MAX: usize = 256;
+/// A result is kept if it has at most this size, and its run has read so many times its rows.
+const KEPT_BYTES_MAX: usize = 4096;
+const KEPT_READ_FACTOR_MIN: u64 = 3;
 /// A new stream begins at most so long ago, because all later subscribers wait for it to catch up.
 pub(super) const STREAM_AGE_MAX_US: u64 = 3_000_000;
 /// More rows are sorted in `block_in_place`.
@@ -109,6 +116,8 @@ pub(super) struct Follower {
     method: Method,
     /// See [`Step::valid_until`].
     valid_until: Option<Timestamp>,
+    /// See [`Step::kept`].
+    kept: Option<SharedRows>,
     /// The changes before this time have been returned.
     upper: Timestamp,
     shared: Arc<SharedStep>,
@@ -146,6 +155,7 @@ impl Follower {
             watches: vec![],
             method: Method::Runs,
             valid_until: None,
+            kept: None,
             upper: as_of + 1,
             added_ranges: 0,
             switch: 0,
@@ -170,7 +180,7 @@ impl Follower {
             .map(|input| plan.stream(input, self.subscriber.adapter(), self.stream_time()))
             .collect::<Result<Vec<_>, _>>()?;
         let mir = bind_mir(&plan.mir, &self.params);
-        let always_refreshes = plan.inputs.iter().all(|input| input.delta.is_none());
+        let needs_refreshes = plan.needs_refreshes();
         let first = if bytes_max.is_none()
             && (plan.is_row_by_row() || plan.needs_dataflow.is_some())
         {
@@ -192,7 +202,7 @@ impl Follower {
                 .starts
                 .inc();
             // A query that will be refused need not run to its end.
-            let is_limited = always_refreshes && self.subscriber.dataflow_permit().is_err();
+            let is_limited = needs_refreshes && self.subscriber.dataflow_permit().is_err();
             let work = if is_limited {
                 WorkLimit::Rows(PACED_ROWS_MAX)
             } else {
@@ -207,7 +217,7 @@ impl Follower {
         };
         if plan.needs_dataflow.is_some() {
             self.use_dataflow()?;
-        } else if always_refreshes && first.rows_read > REFRESH_ROWS_MAX {
+        } else if needs_refreshes && first.rows_read > REFRESH_ROWS_MAX {
             self.leave_cheap_runs()?;
         }
         if self.method != Method::Dataflow {
@@ -338,6 +348,7 @@ impl Follower {
             match self.shared_step(first, end, timestamps).await {
                 Ok(step) => {
                     (self.upper, self.valid_until) = (step.last + 1, step.valid_until);
+                    self.kept.clone_from(&step.kept);
                     for (watch, ranges) in self.watches.iter_mut().zip(&step.ranges) {
                         watch.advance(ranges, self.upper);
                     }
@@ -436,14 +447,73 @@ impl Follower {
                 vec![Arc::clone(self.watches[0].ranges())],
             );
         }
-        if is_only_input
-            && self.added_ranges <= ADDED_RANGES_MAX
-            && let Some(delta) = self.delta(input, rows, last).await?
-        {
-            let ranges = self.with_ranges(delta.reads);
-            return self.finish(first, last, delta.rows, ranges);
+        if is_only_input && self.added_ranges <= ADDED_RANGES_MAX {
+            if self.plan.summary.is_some() {
+                if let Some(step) = Box::pin(self.adjust(input, rows, first, last)).await {
+                    return Ok(step);
+                }
+            } else if let Some(delta) = self.delta(input, rows, last).await? {
+                let ranges = self.with_ranges(delta.reads);
+                return self.finish(first, last, delta.rows, ranges);
+            }
         }
         self.refresh(first, last, timestamps).await
+    }
+
+    /// `None` if a refresh is needed, also to report an error.
+    async fn adjust(
+        &mut self,
+        input: usize,
+        rows: Rows,
+        first: Timestamp,
+        last: Timestamp,
+    ) -> Option<Step> {
+        let (plan, old) = (Arc::clone(&self.plan), self.kept.clone()?);
+        let delta = self.delta(input, rows, last).await.ok()??;
+        let (changes, _memory) = self.consolidated(delta.rows).ok()?;
+        let new = plan.summary.as_ref()?.adjusted(
+            &old,
+            changes,
+            &self.params,
+            (&self.subscriber.runner, &plan.ctx),
+        )?;
+        let kept = to_keep(&new);
+        let changes = self.difference(old.to_vec(), new, last).await.ok()?;
+        let ranges = self.with_ranges(delta.reads);
+        Some(Step {
+            kept,
+            ..self.finish(first, last, changes, ranges).ok()?
+        })
+    }
+
+    /// The changes of the result between two results of the summary, or else of the query.
+    async fn difference(
+        &self,
+        mut old: Rows,
+        mut new: Rows,
+        time: Timestamp,
+    ) -> Result<Rows, Interruption> {
+        if let Some(summary) = &self.plan.summary {
+            for rows in [&mut old, &mut new] {
+                let rest = with_rows(
+                    bind_mir(summary.rest(), &self.params),
+                    GlobalId(0),
+                    std::mem::take(rows),
+                );
+                *rows = self
+                    .run(
+                        &rest,
+                        &QueryInputs::default(),
+                        time,
+                        WorkLimit::Linear,
+                        None,
+                    )
+                    .await?
+                    .rows;
+            }
+        }
+        new.extend(old.into_iter().map(|(row, count)| (row, -count)));
+        Ok(new)
     }
 
     /// `None` if a refresh is needed.
@@ -469,18 +539,7 @@ impl Follower {
             return Ok(Some(delta));
         }
         let work = WorkLimit::Rows(REFRESH_ROWS_MAX + DELTA_ROWS_PER_CHANGE * rows.len() as u64);
-        let (mut mir, mut rows) = (
-            Arc::unwrap_or_clone(bind_mir(&self.plan.mir, &self.params)),
-            Some(rows),
-        );
-        mir.visit_mut_post(&mut |node| {
-            if let Some(rows) = rows.take_if(|_| is_get(node, input.id)) {
-                *node = Mir::Constant {
-                    rows: Ok(rows),
-                    types: node.types(),
-                };
-            }
-        });
+        let mir = with_rows(bind_mir(plan.delta_plan(), &self.params), input.id, rows);
         match self.run(&mir, others, time, work, None).await {
             // The error may be that of a row which the query's own join order never looks at.
             Err(Interruption::Failed(_)) if !others.is_empty() => Ok(None),
@@ -601,28 +660,34 @@ impl Follower {
             .metrics
             .refreshes
             .inc();
-        let (mir, work) = (
-            bind_mir(&self.plan.mir, &self.params),
-            WorkLimit::Rows(rows_max),
-        );
-        let mut new = self.run(&mir, &self.plan.indexes, last, work, None).await?;
-        let old = self
-            .run(&mir, &self.plan.indexes, first - 1, work, None)
-            .await?;
-        (self.refreshed, self.added_ranges) =
-            ((second, rows_read + new.rows_read + old.rows_read), 0);
-        new.rows
-            .extend(old.rows.into_iter().map(|(row, count)| (row, -count)));
+        let mir = self
+            .plan
+            .summary
+            .as_ref()
+            .map_or(&self.plan.mir, Summary::plan);
+        let (mir, work) = (bind_mir(mir, &self.params), WorkLimit::Rows(rows_max));
+        let new = self.run(&mir, &self.plan.indexes, last, work, None).await?;
+        let (old, read) = match &self.kept {
+            Some(kept) => (kept.to_vec(), new.rows_read),
+            None => {
+                let old = self
+                    .run(&mir, &self.plan.indexes, first - 1, work, None)
+                    .await?;
+                (old.rows, new.rows_read + old.rows_read)
+            }
+        };
+        (self.refreshed, self.added_ranges) = ((second, rows_read + read), 0);
         if let Method::Paced(until) = &mut self.method {
-            let rest = Duration::from_micros(
-                (new.rows_read + old.rows_read) * 1_000_000 / PACED_ROWS_PER_SECOND_MAX,
-            );
+            let rest = Duration::from_micros(read * 1_000_000 / PACED_ROWS_PER_SECOND_MAX);
             *until = Some(self.subscriber.adapter().host().clock.now() + rest);
         }
-        let step = self.finish(first, last, new.rows, self.by_input(new.reads))?;
+        let was_costly = new.rows_read > KEPT_READ_FACTOR_MIN * new.rows.len() as u64;
+        let kept = was_costly.then(|| to_keep(&new.rows)).flatten();
+        let changes = self.difference(old, new.rows, last).await?;
         Ok(Step {
             valid_until: new.valid_until,
-            ..step
+            kept,
+            ..self.finish(first, last, changes, self.by_input(new.reads))?
         })
     }
 
@@ -788,6 +853,7 @@ Some(statement) => format!("Add the index that it lacks: {statement}."),
             changes,
             ranges,
             valid_until: None,
+            kept: None,
             memory,
         })
     }
@@ -821,6 +887,24 @@ impl Drop for Follower {
             .shared
             .dec();
     }
+}
+
+/// The plan with these rows in place of its read of a relation.
+fn with_rows(mir: Arc<Mir>, id: GlobalId, rows: Rows) -> Mir {
+    let (mut mir, mut rows) = (Arc::unwrap_or_clone(mir), Some(rows));
+    mir.visit_mut_post(&mut |node| {
+        if let Some(rows) = rows.take_if(|_| is_get(node, id)) {
+            *node = Mir::Constant {
+                rows: Ok(rows),
+                types: node.types(),
+            };
+        }
+    });
+    mir
+}
+
+fn to_keep(rows: &Rows) -> Option<SharedRows> {
+    (bytes_of(rows) <= KEPT_BYTES_MAX).then(|| Arc::new(rows.clone()))
 }
 
 fn bytes_of(rows: &Rows) -> usize {

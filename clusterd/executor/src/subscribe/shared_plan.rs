@@ -3,6 +3,7 @@
 use super::definition::{Definition, Interval};
 use super::query::Query;
 use super::small_delta::SmallDelta;
+use super::summary::Summary;
 use crate::prepare::compile::ViewDefinitions;
 use crate::query::failed_views::{failed_views, selects_rows};
 use batch_executor::TimeWindow;
@@ -33,6 +34,8 @@ pub(super) struct SharedPlan {
     pub indexes: QueryInputs,
     pub ctx: EvalCtx,
     pub inputs: Vec<Input>,
+    /// If set, deltas give the changes of its input, and not those of the result.
+    pub summary: Option<Summary>,
     /// Set if only a dataflow can tell the changes of the query.
     pub needs_dataflow: Option<&'static str>,
     /// The first time at which the inputs have the definitions of the plan.
@@ -92,16 +95,13 @@ impl SharedPlan {
             .filter(|of| of.stored.is_some())
             .for_each(|of| of.arrangements.clear());
         let catalog = &definition.catalog;
-        let input = |id: &GlobalId| {
-            Input::new(
-                *id,
-                &mir,
-                &indexes,
-                &definition,
-                // The changed rows of a delta would not be tested for changes over time.
-                execution != Execution::Interpreter && !reads_time(&mir),
-            )
-        };
+        // The changed rows of a delta would not be tested for changes over time.
+        let allows_deltas = execution != Execution::Interpreter && !reads_time(&mir);
+        // Plans with equal digests share their kept rows, so the summary must not depend on the execution.
+        let summary = Summary::of(&mir).filter(|_| !reads_time(&mir));
+        let summary = summary.filter(|of| indexes.keys().any(|id| is_linear(of.input(), *id)));
+        let linear = summary.as_ref().map_or(&mir, |of| of.input());
+        let input = |id: &GlobalId| Input::new(*id, linear, &indexes, &definition, allows_deltas);
         let Some(inputs) = indexes.keys().map(input).collect::<Option<Vec<_>>>() else {
             return Ok(None);
         };
@@ -140,6 +140,7 @@ impl SharedPlan {
             mir: Arc::new(mir),
             indexes,
             inputs,
+            summary,
             items,
             definition,
         }))
@@ -150,6 +151,16 @@ impl SharedPlan {
         let read = self.items.iter().map(|item| item.id).collect();
         let now = adapter.env().storage().view().last_ts();
         failed_views(adapter, &self.definition.catalog, read, now).await
+    }
+
+    /// The plan that deltas run.
+    pub fn delta_plan(&self) -> &Arc<Mir> {
+        self.summary.as_ref().map_or(&self.mir, Summary::input)
+    }
+
+    /// Whether any hit may need a refresh.
+    pub fn needs_refreshes(&self) -> bool {
+        self.summary.is_some() || self.inputs.iter().all(|input| input.delta.is_none())
     }
 
     pub fn reads_views(&self) -> bool {

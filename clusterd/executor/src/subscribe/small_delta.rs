@@ -85,12 +85,17 @@ fn extract_partners(mir: &mut Mir, input: GlobalId, partners: &mut Vec<Arc<Mir>>
             .into_iter()
             .try_for_each(|child| extract_partners(child, input, partners));
     };
-    *mir = Mir::Get {
-        id: Id::Global(GlobalId(number)),
-        types: mir.types(),
-        keys: vec![],
-    };
+    *mir = numbered(number, mir);
     Some(())
+}
+
+/// The relation of [`DeltaInputs`] with this number, which stands for the rows of a plan.
+pub(super) fn numbered(number: u64, plan: &Mir) -> Mir {
+    Mir::Get {
+        id: Id::Global(GlobalId(number)),
+        types: plan.types(),
+        keys: vec![],
+    }
 }
 
 fn has_params(mir: &Mir) -> bool {

@@ -48,6 +48,8 @@ pub struct Step {
     pub ranges: Vec<Arc<[KeyRange]>>,
     /// The time at which the result may change although no row does.
     pub valid_until: Option<Timestamp>,
+    /// The rows of the query's summary, or else of the query, if they are few and were costly to compute.
+    pub kept: Option<Arc<Vec<(Row, Diff)>>>,
     pub memory: Option<Reservation>,
 }
 
