@@ -5,7 +5,7 @@ use crate::adapter::SessionStart;
 use crate::login::Proof;
 use crate::login::jwt::JwtProof;
 use crate::socket::{ClientSocket, Presence};
-use crate::subject::cpu::wait_for_turn;
+use crate::subject::cpu::{SLICE, is_paced, wait_for_turn};
 use catalog::Catalog;
 use catalog::access::Verifier;
 use futures::task::AtomicWaker;
@@ -35,6 +35,11 @@ const SLOT_MASK: u32 = 0x3ff;
 /// tasks, and looks whether its client is still there. It does so again at this interval.
 const COMPUTES_LONG: Duration = Duration::from_millis(20);
 const STOP_WITHIN: Duration = Duration::from_secs(2);
+
+/// [`COMPUTES_LONG`], but shorter for a user whose processor time is limited.
+fn long_computation() -> Duration {
+    if is_paced() { SLICE } else { COMPUTES_LONG }
+}
 
 /// The slot (0 to 1,023) in the pids of a node's sessions.
 pub fn slot_of_node(node: NodeId) -> u32 {
@@ -203,7 +208,7 @@ impl CancelHandle {
                 self.is_committing() || self.is_cancelled() || self.is_stopping() || is_late()
             });
         });
-        self.times.lock().long_at = Some(self.clock.now() + COMPUTES_LONG);
+        self.times.lock().long_at = Some(self.clock.now() + long_computation());
         let Some((_, Some(socket))) = self.attached.get() else {
             return;
         };
@@ -276,7 +281,9 @@ impl CancelHandle {
         let (deadline, is_long) = {
             let mut times = self.times.lock();
             let is_long = times.long_at.take_if(|at| now >= *at).is_some();
-            times.long_at.get_or_insert(now + COMPUTES_LONG);
+            times
+                .long_at
+                .get_or_insert_with(|| now + long_computation());
             (times.deadline, is_long)
         };
         if is_long {

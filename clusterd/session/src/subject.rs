@@ -7,7 +7,7 @@ pub(crate) mod cpu;
 
 use crate::adapter::Adapter;
 use catalog::logins::JwtOptions;
-use cpu::CpuBudget;
+use cpu::{BurstShare, CpuBudget};
 use host::{Clock, Instant};
 use parking_lot::Mutex;
 use plan::memory::Pool;
@@ -27,12 +27,22 @@ const MEMORY_PART: usize = 4;
 const STORED_BYTES_MAX: u32 = 32 << 20;
 const STORED_PERIOD: Duration = Duration::from_secs(3600);
 
+/// The processor time that a request takes before its user is known, and after its answer is ready.
+const REQUEST_OVERHEAD: Duration = Duration::from_micros(100);
+
+/// Estimates of the time that the log and the tables take for a commit, and for each KiB of its writes.
+const COMMIT_OVERHEAD: Duration = Duration::from_micros(200);
+const COMMIT_TIME_PER_KIB: Duration = Duration::from_micros(20);
+
 /// The rule's options, the user's name, and the address of a user without a name.
 type SubjectKey = (Arc<JwtOptions>, Arc<str>, Option<IpAddr>);
 
 /// The users who are connected, or have recently used processor time.
 #[derive(Default)]
-pub(crate) struct Subjects(Mutex<HashMap<SubjectKey, Arc<Subject>>>);
+pub(crate) struct Subjects {
+    by_key: Mutex<HashMap<SubjectKey, Arc<Subject>>>,
+    burst_share: Arc<BurstShare>,
+}
 
 pub struct Subject {
     options: Arc<JwtOptions>,
@@ -72,6 +82,7 @@ impl Subjects {
                 cpu: CpuBudget::new(
                     Arc::clone(&adapter.host().clock),
                     options.limits.cpu_percent,
+                    Arc::clone(&self.burst_share),
                 ),
                 memory,
                 clock: Arc::clone(&adapter.host().clock),
@@ -80,18 +91,22 @@ impl Subjects {
             })
         };
         let key = (Arc::clone(options), Arc::clone(name), address);
-        Arc::clone(self.0.lock().entry(key).or_insert_with(new))
+        let mut subjects = self.by_key.lock();
+        let subject = Arc::clone(subjects.entry(key).or_insert_with(new));
+        self.burst_share.note_subjects(subjects.len());
+        subject
     }
 
     /// A user who is forgotten has the same limits as before, so the map follows the load and not the
     /// number of users.
     pub fn forget_idle(&self) {
-        let mut subjects = self.0.lock();
+        let mut subjects = self.by_key.lock();
         subjects.retain(|_, subject| {
             Arc::strong_count(subject) > 1
                 || !subject.cpu.is_full()
                 || *subject.stored_until.lock() > subject.clock.now()
         });
+        self.burst_share.note_subjects(subjects.len());
         let wanted = 4 * subjects.len();
         subjects.shrink_to(wanted);
     }
@@ -106,6 +121,9 @@ impl Subject {
     /// 53400 if the user has too many of these, or has used up the processor time.
     pub fn permit(self: &Arc<Self>, resource: Resource) -> Result<SubjectPermit> {
         let limits = self.options.limits;
+        if matches!(resource, Resource::Request) {
+            self.cpu.charge(REQUEST_OVERHEAD);
+        }
         if let Some(wait) = self.cpu.overdraft() {
             return Err(over_limit(
                 "this user has used too much processor time",
@@ -137,6 +155,12 @@ impl Subject {
             true => Err(over_limit(message, option, max, Duration::ZERO)),
             false => Ok(permit),
         }
+    }
+
+    /// Charges the work of a commit. The tasks that do it serve all users at once, so it cannot be measured.
+    pub fn charge_commit(&self, bytes: usize) {
+        self.cpu
+            .charge(COMMIT_OVERHEAD + COMMIT_TIME_PER_KIB.mul_f64(bytes as f64 / 1024.0));
     }
 
     /// Counts the answer of a call with an idempotency key.

@@ -68,6 +68,9 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
     } else {
         attempt.next_token()
     };
+    if let Some(subject) = attempt.subject() {
+        subject.charge_commit(attempt.txn.writes().bytes());
+    }
     // Sorting a million rows would block other sessions on this thread.
     let writes = if attempt.txn.writes().bytes() > CHUNK_BYTES {
         host::block_in_place(|| attempt.txn.writes_mut().take())

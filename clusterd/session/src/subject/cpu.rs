@@ -5,33 +5,79 @@
 //!
 //! | bucket | drains at | holds | bounds |
 //! |---|---|---|---|
-//! | short | one core | [`SHORT_BURST`] | the threads that the subject has at a time |
+//! | short | the [`BurstShare`] | [`SHORT_BURST`] | the part of the node that the subject has at a time |
 //! | long | the rule's share of a core | [`LONG_BURST`] | the subject's load in the long run |
 //!
 //! Work that has overfilled a bucket waits until its charge has drained. Later charges drain later, so
 //! many statements of one subject take turns, and do not wake together.
+//!
+//! Work that finds a bucket overfull joins a queue. The next one leaves the queue only after the one before
+//! has been charged, because a first [`SLICE`] may take far longer than it should, as for a new thread.
 
 use super::Subject;
-use host::{BoxFuture, Clock, Instant, thread_cpu_time};
+use host::{BoxFuture, Clock, Instant, thread_cpu_time, within};
 use parking_lot::Mutex;
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Poll, ready};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::ready;
 use std::time::Duration;
+use tokio::sync::OwnedMutexGuard;
 
-const SHORT_BURST: Duration = Duration::from_millis(20);
-/// A rested subject can run one statement up to its default timeout at full speed.
+const SHORT_BURST: Duration = Duration::from_millis(5);
+/// A rested subject can run one statement up to its default timeout.
 const LONG_BURST: Duration = Duration::from_secs(10);
-/// Work whose turn has come gives way to newer charges for at most so long: it may hold locks.
-const GIVE_WAY_MAX: Duration = Duration::from_secs(1);
+/// A long computation lets other threads run at this interval, so that it delays no request for longer.
+pub(crate) const SLICE: Duration = Duration::from_millis(1);
+/// Work stays in the queue for at most so long: it may hold locks.
+const QUEUED_MAX: Duration = Duration::from_secs(5);
 /// A blocked thread looks at this interval whether its statement has to end.
 const BLOCKED_CHECK_EVERY: Duration = Duration::from_millis(50);
 
 thread_local! {
-    /// The subject whose paced future this thread polls, and the thread's time at the last charge.
-    static PACED: RefCell<Option<(Arc<Subject>, Duration)>> = const { RefCell::new(None) };
+    static PACED: RefCell<Option<PacedWork>> = const { RefCell::new(None) };
+}
+
+/// The paced future that a thread polls.
+struct PacedWork {
+    subject: Arc<Subject>,
+    /// The thread's time at the last charge.
+    charged: Duration,
+    /// Held until the first charge.
+    queue_head: Option<OwnedMutexGuard<()>>,
+}
+
+/// The speed at which a subject may spend its saved time: one core, but at most a quarter of all cores
+/// while the node has other subjects.
+pub(super) struct BurstShare {
+    percent_beside_others: u32,
+    has_several_subjects: AtomicBool,
+}
+
+impl Default for BurstShare {
+    fn default() -> BurstShare {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        BurstShare {
+            percent_beside_others: 25 * cores.min(4) as u32,
+            has_several_subjects: AtomicBool::new(false),
+        }
+    }
+}
+
+impl BurstShare {
+    pub fn note_subjects(&self, count: usize) {
+        self.has_several_subjects
+            .store(count > 1, Ordering::Relaxed);
+    }
+
+    fn percent(&self) -> u32 {
+        match self.has_several_subjects.load(Ordering::Relaxed) {
+            true => self.percent_beside_others,
+            false => 100,
+        }
+    }
 }
 
 pub(super) struct CpuBudget {
@@ -39,12 +85,16 @@ pub(super) struct CpuBudget {
     /// 0: no limit.
     percent: u32,
     empty_at: Mutex<[Instant; 2]>,
+    burst_share: Arc<BurstShare>,
+    queue: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl CpuBudget {
-    pub fn new(clock: Arc<dyn Clock>, percent: u32) -> CpuBudget {
+    pub fn new(clock: Arc<dyn Clock>, percent: u32, burst_share: Arc<BurstShare>) -> CpuBudget {
         CpuBudget {
+            burst_share,
             empty_at: Mutex::new([clock.now(); 2]),
+            queue: Arc::default(),
             clock,
             percent,
         }
@@ -55,7 +105,7 @@ impl CpuBudget {
         let short = if self.percent == 0 {
             0
         } else {
-            self.percent.max(100)
+            self.percent.max(self.burst_share.percent())
         };
         [short, self.percent].map(|percent| (work * 100).checked_div(percent).unwrap_or_default())
     }
@@ -70,7 +120,7 @@ impl CpuBudget {
     }
 
     /// Charges work that has just ended. Returns when the one who did it may go on, unless that is now.
-    fn charge(&self, work: Duration) -> Option<Instant> {
+    pub fn charge(&self, work: Duration) -> Option<Instant> {
         let now = self.clock.now();
         let began = Instant::from_nanos(now.as_nanos().saturating_sub(work.as_nanos() as u64));
         let mut empty_at = self.empty_at.lock();
@@ -85,6 +135,25 @@ impl CpuBudget {
     pub fn pause(&self) -> Option<BoxFuture<'static, ()>> {
         self.charge(Duration::ZERO)
             .map(|resumes| self.clock.sleep_until(resumes))
+    }
+
+    /// The same through the queue. The head of the queue has to be released after the next charge.
+    fn queued_turn(&self) -> Option<BoxFuture<'_, Option<OwnedMutexGuard<()>>>> {
+        if self.charge(Duration::ZERO).is_none() && self.queue.try_lock().is_ok() {
+            return None;
+        }
+        Some(Box::pin(async {
+            let head = within(
+                &*self.clock,
+                QUEUED_MAX,
+                Arc::clone(&self.queue).lock_owned(),
+            )
+            .await;
+            if let Some(pause) = self.pause() {
+                pause.await;
+            }
+            head
+        }))
     }
 
     /// The time until the subject may begin new work, if it is over its share.
@@ -118,40 +187,39 @@ pub async fn paced<F: Future + Unpin>(subject: Option<Arc<Subject>>, mut work: F
     let Some(subject) = subject else {
         return work.await;
     };
-    let (cpu, mut pause, mut gives_way_until) =
-        (&subject.cpu, None::<BoxFuture<'static, ()>>, None);
+    let mut turn = None;
     poll_fn(|context| {
-        loop {
-            if let Some(pause) = &mut pause {
-                ready!(pause.as_mut().poll(context));
-            }
-            let now = cpu.clock.now();
-            let limit = *gives_way_until.get_or_insert(now + GIVE_WAY_MAX);
-            let resumes = cpu.charge(Duration::ZERO).filter(|_| now < limit);
-            pause = resumes.map(|at| cpu.clock.sleep_until(at.min(limit)));
-            if pause.is_none() {
-                break;
-            }
+        if turn.is_none() {
+            turn = subject.cpu.queued_turn();
         }
-        gives_way_until = None;
-        let polling = PacedPoll::begin(&subject);
+        let queue_head = match &mut turn {
+            Some(turn) => ready!(turn.as_mut().poll(context)),
+            None => None,
+        };
+        turn = None;
+        let _polling = PacedPoll::begin(&subject, queue_head);
         let polled = Pin::new(&mut work).poll(context);
-        let resumes = charge_thread();
-        drop(polling);
-        if matches!(polled, Poll::Pending) {
-            pause = resumes.map(|(_, at)| cpu.clock.sleep_until(at));
-        }
+        charge_thread();
         polled
     })
     .await
+}
+
+/// Whether this thread works for a subject.
+pub(crate) fn is_paced() -> bool {
+    PACED.with_borrow(Option::is_some)
 }
 
 /// Sets [`PACED`] until it is dropped.
 struct PacedPoll;
 
 impl PacedPoll {
-    fn begin(subject: &Arc<Subject>) -> PacedPoll {
-        PACED.set(Some((Arc::clone(subject), thread_cpu_time())));
+    fn begin(subject: &Arc<Subject>, queue_head: Option<OwnedMutexGuard<()>>) -> PacedPoll {
+        PACED.set(Some(PacedWork {
+            subject: Arc::clone(subject),
+            charged: thread_cpu_time(),
+            queue_head,
+        }));
         PacedPoll
     }
 }
@@ -165,10 +233,15 @@ impl Drop for PacedPoll {
 /// Charges the time since the last charge. Returns the subject's clock, and when the thread may go on.
 fn charge_thread() -> Option<(Arc<dyn Clock>, Instant)> {
     PACED.with_borrow_mut(|paced| {
-        let (subject, charged) = paced.as_mut()?;
+        let PacedWork {
+            subject,
+            charged,
+            queue_head,
+        } = paced.as_mut()?;
         let before = std::mem::replace(charged, thread_cpu_time());
-        let resumes = subject.cpu.charge(charged.saturating_sub(before))?;
-        Some((Arc::clone(&subject.cpu.clock), resumes))
+        let resumes = subject.cpu.charge(charged.saturating_sub(before));
+        *queue_head = None;
+        Some((Arc::clone(&subject.cpu.clock), resumes?))
     })
 }
 
@@ -187,7 +260,7 @@ mod tests {
     use super::*;
 
     fn budget(percent: u32) -> CpuBudget {
-        CpuBudget::new(Arc::new(host::RealClock::new()), percent)
+        CpuBudget::new(Arc::new(host::RealClock::new()), percent, Arc::default())
     }
 
     #[test]
@@ -200,6 +273,19 @@ mod tests {
         });
         assert!(turns[1].since(turns[0]) > Duration::from_secs(99));
         assert!(turns[2].since(turns[1]) > Duration::from_secs(99));
+    }
+
+    #[tokio::test]
+    async fn queued_work_waits_for_the_charge_of_the_work_before_it() {
+        let budget = budget(100);
+        assert!(budget.queued_turn().is_none());
+        let head = budget.queue.try_lock().expect("the queue is empty");
+        let mut turn = budget.queued_turn().expect("it has to wait");
+        assert!(futures::poll!(&mut turn).is_pending());
+        budget.charge(Duration::from_secs(100));
+        budget.charge(Duration::from_secs(100));
+        drop(head);
+        assert!(futures::poll!(&mut turn).is_pending());
     }
 
     #[test]
