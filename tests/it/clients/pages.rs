@@ -258,7 +258,7 @@ fn a_costly_subscription_is_paced_until_it_needs_an_index() {
             Some("Add the index that it lacks: CREATE INDEX ON notes (owner, points).")
         );
         all(&sql, &["create index on notes (owner, points)"]).await;
-        assert_eq!(page(&node, 7, &[query]).await.rows(0).line(), "0");
+        assert_eq!(page(&node, 7, &[query]).await.rows(0).line(), "19007");
     });
 }
 

@@ -299,7 +299,7 @@ fn explain_names_the_method() {
             ),
             (
                 "select max(rank) from cards",
-                "changes of public.cards: refresh",
+                "changes of public.cards: adjustment or refresh",
             ),
             (
                 "select * from cards where mz_now() < rank",

@@ -344,8 +344,10 @@ fn views_on_other_nodes_send_only_the_rows_that_are_needed() {
                 &["create materialized view broken as select id, 1 / (id - 7) q from customers"],
             )
             .await;
-            let unread = "select * from customers c join broken using (id) where c.code = 'none'";
-            assert_eq!(sql.state(unread).await, "22012");
+            let of =
+                |id| format!("select q from customers c join broken using (id) where c.id = {id}");
+            assert_eq!(sql.state(&of(7)).await, "22012");
+            assert_eq!(column(&sql, &of(8)).await, "1");
         });
     }
 }
