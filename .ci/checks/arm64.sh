@@ -7,11 +7,9 @@ arm64_target=aarch64-unknown-linux-gnu
 # Under the emulator, a debug build misses the deadlines of the tests.
 arm64_build() {
   apt_install aarch64-linux-gnu-gcc gcc-aarch64-linux-gnu libc6-dev-arm64-cross
-  # conda-forge lacks the standard library of the pinned toolchain for this target, so it is built from its sources.
-  cached rust-1.95-src micromamba create -q -y -c conda-forge rust=1.95 rust-src=1.95 -p
-  RUSTC=${cache:?}/rust-1.95-src/bin/rustc RUSTC_BOOTSTRAP=1 CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_LINKER=cc \
-    CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc \
-    "$cache/rust-1.95-src/bin/cargo" build --profile quick -Z build-std --target $arm64_target --target-dir "${target:?}/arm64" --locked
+  rustup target add $arm64_target || die "rustup target add $arm64_target"
+  CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc \
+    cargo build --profile quick --target $arm64_target --target-dir "${target:?}/arm64" --locked
 }
 
 check_arm64() {

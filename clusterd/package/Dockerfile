@@ -1,5 +1,5 @@
 # From the root of the repository: docker build -f clusterd/package/Dockerfile -t clusterd .
-ARG BUILD_IMAGE=docker.io/library/rust:1.95-slim-trixie
+ARG BUILD_IMAGE=docker.io/library/rust:1.100-slim-trixie
 ARG RUNTIME_IMAGE=docker.io/library/debian:trixie-slim
 
 FROM ${BUILD_IMAGE} AS build

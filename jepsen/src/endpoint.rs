@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
 use harness::certificates::AnyCertificate;
+use harness::certificates::crypto_provider;
 use harness::{Sql, Target};
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
@@ -73,7 +73,7 @@ impl Endpoint {
             _ => bail!(URL_FORM),
         };
         config.application_name("jepsen");
-        let tls = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        let tls = ClientConfig::builder_with_provider(Arc::new(crypto_provider()))
             .with_safe_default_protocol_versions()?;
         let tls = match authority {
             Some(path) => {

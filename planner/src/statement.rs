@@ -79,7 +79,7 @@ use repr::{Notice, SqlError, SqlState};
 use rights::{Needs, check_superuser};
 use std::cell::RefCell;
 use syntax::ast::clauses::Clauses;
-use syntax::ast::{Discard, Overriding, Statement, sql};
+use syntax::ast::{Discard, Statement, sql};
 use syntax::error::unsupported_feature;
 use syntax::parse::fold;
 
@@ -126,7 +126,7 @@ pub(crate) struct StatementContext<'a> {
     /// The privileges on relations that all parts of the statement need.
     needs: &'a RefCell<Needs>,
     /// OVERRIDING ... VALUE of the INSERT that is planned.
-    overriding: Option<Overriding>,
+    overriding: Option<sql::InsertOverriding>,
     /// The WITH queries of the statement that this one is a part of.
     ctes: Option<&'a StatementCtes>,
     /// WITH queries that call functions of locks run before the statement, each as a query of its
@@ -180,13 +180,6 @@ fn plan_whole(
             scx, query, params,
         )?))),
         Statement::Insert(insert) => dml::insert(scx, insert, params),
-        Statement::InsertOverriding { insert, overriding } => {
-            let planner = StatementContext {
-                overriding: Some(*overriding),
-                ..*scx
-            };
-            dml::insert(&planner, insert, params)
-        }
         Statement::CreateSequence(create) => temporary::creating(
             scx,
             &create.name,

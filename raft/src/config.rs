@@ -162,6 +162,7 @@ impl GroupConfig {
         let config = openraft::Config {
             cluster_name: format!("group-{}", self.group.0),
             enable_tick: false,
+            enable_elect: false,
             heartbeat_interval: 30_000,
             election_timeout_min: 60_000,
             election_timeout_max: 24 * 3_600_000,

@@ -1,8 +1,8 @@
 //! Decides when heartbeats are sent, when elections begin, and when votes may be granted.
 //!
-//! openraft's own timer has fixed timeouts, which cannot suit both a fast and a slow network, and
-//! it wakes every group many times per heartbeat. So it is off, and its leader lease is too long to
-//! expire. One task per group follows [`crate::timeouts`] instead:
+//! openraft's own timers have fixed timeouts, which cannot suit both a fast and a slow network. So they
+//! are off, and its leader lease is too long to expire. One task per group follows [`crate::timeouts`]
+//! instead:
 //! * A leader triggers heartbeats. All groups of a process send theirs at the same moments, and
 //!   share wake-ups and packets.
 //! * Any other member sleeps until its election timeout, and then triggers a pre-vote.
@@ -124,7 +124,7 @@ pub(crate) async fn vote(
     raft: &Raft<Types, Machine>,
     mut request: VoteRequest<Types>,
 ) -> Result<VoteResponse<Types>, RaftError<Types>> {
-    if !request.leadership_transfer && has_live_leader(shared, raft) {
+    if request.leadership_transfer_from.is_none() && has_live_leader(shared, raft) {
         // A pre-vote returns this node's vote and log, and changes nothing.
         let own = raft.pre_vote(request).await?;
         return Ok(VoteResponse {
@@ -132,8 +132,9 @@ pub(crate) async fn vote(
             ..own
         });
     }
-    // This makes openraft disregard its lease, and nothing else.
-    request.leadership_transfer = true;
+    // This makes openraft disregard its lease, and nothing else. If the vote changes meanwhile, a leader or
+    // another candidate has just been heard, and the lease may refuse the request.
+    request.leadership_transfer_from = Some(raft.with_raft_state(|state| *state.vote_ref()).await?);
     raft.vote(request).await
 }
 

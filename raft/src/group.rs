@@ -237,7 +237,7 @@ impl<SM: StateMachine> RaftGroup<SM> {
         inner.await_leader().await?;
         let sent = inner
             .raft
-            .client_write_many(payloads.into_iter().map(Payload))
+            .client_write_many(payloads.into_iter().map(Payload), Default::default())
             .await;
         let results = sent.map_err(|fatal| unknown(&fatal))?;
         let results = results.map(|result| match result {
@@ -595,10 +595,10 @@ fn check_log(shared: &Shared, wal: &Wal, snapshot: Option<LogPos>) -> Result<(),
     }
 }
 
-fn stopped(group: u64, fatal: &Fatal<Types>) -> GroupError {
+fn stopped(group: u64, error: &dyn std::error::Error) -> GroupError {
     GroupError::Stopped {
         group,
-        reason: fatal.to_string(),
+        reason: error.to_string(),
     }
 }
 

@@ -12,7 +12,7 @@
 //! quorum has the entry, the apply task gives the whole run of committed entries to the state
 //! machine (`machine`), and the response travels back, unencoded, to the proposer.
 //!
-//! Caveats: openraft 0.10 is an alpha, pinned exactly; formats on disk and on the wire are our own
+//! Caveats: openraft is pinned exactly; formats on disk and on the wire are our own
 //! (`codec`, `rpc`), so a new version of it changes neither. A term has at most one leader, as in
 //! the paper: fencing by term depends on it. Reads use ReadIndex, never a lease (`read_index`). A
 //! node that was leader before a restart has to be elected again. openraft keeps no time:

@@ -15,6 +15,7 @@ use host::metrics::{self, Histogram, IntCounter};
 use host::{Host, Instant};
 use openraft::Snapshot;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
+use openraft::type_config::alias::SnapshotOf;
 use tokio::sync::{Notify, watch};
 
 use crate::check_quorum::CheckQuorum;
@@ -620,7 +621,7 @@ impl RaftStateMachine<Types> for Machine {
 
     async fn get_current_snapshot(
         &mut self,
-    ) -> io::Result<Option<Snapshot<ClidOf, u64, crate::Member, SnapshotFile>>> {
+    ) -> io::Result<Option<SnapshotOf<Types, SnapshotFile>>> {
         let current = self.lock().current.clone();
         Ok(current.map(|file| Snapshot {
             meta: file.meta.clone(),
@@ -628,8 +629,6 @@ impl RaftStateMachine<Types> for Machine {
         }))
     }
 }
-
-pub(crate) type ClidOf = openraft::type_config::alias::CommittedLeaderIdOf<Types>;
 
 /// Runs blocking `work` outside the async threads.
 pub(crate) async fn blocking<T: Send + 'static>(

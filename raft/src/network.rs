@@ -19,8 +19,8 @@ use openraft::error::{
 };
 use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
 use crate::commit_delay;
@@ -42,7 +42,7 @@ const PIECES_MAX: usize = 4;
 /// Timeout for the last piece of a snapshot: the receiver restores its state before it answers.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
 
-type Appended = Result<StreamAppendResult<Types>, RPCError<Types>>;
+type Appended = Result<AppendResult<Types>, RPCError<Types>>;
 type Snapshot = openraft::type_config::alias::SnapshotOf<Types, SnapshotFile>;
 
 /// Creates the clients of one group.
@@ -199,11 +199,7 @@ impl Client {
 impl RaftNetworkV2<Types> for Client {
     type SnapshotData = SnapshotFile;
 
-    async fn append_entries(
-        &mut self,
-        rpc: AppendEntriesRequest<Types>,
-        _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    async fn append_entries(&mut self, rpc: AppendEntriesRequest<Types>, _: RPCOption) -> Appended {
         self.send_heartbeat(rpc).await
     }
 

@@ -5,8 +5,8 @@
 
 use bytes::Bytes;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 
 use crate::codec::{Reader, Writer};
@@ -196,16 +196,26 @@ pub(crate) fn decode_delivery(bytes: &Bytes) -> Option<Delivery> {
     r.end(delivery)
 }
 
-pub(crate) fn encode_appended(response: &AppendEntriesResponse<Types>) -> Bytes {
+/// A follower's answer to an append. It names no entry that the leader knows from its request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AppendAnswer {
+    Success,
+    /// The follower's log ends with this entry, and not with the last one of the request.
+    PartialSuccess(Option<LogId>),
+    Conflict,
+    HigherVote(Vote),
+}
+
+pub(crate) fn encode_appended(response: &AppendAnswer) -> Bytes {
     let mut w = Writer::default();
     match response {
-        AppendEntriesResponse::Success => w.u8(0),
-        AppendEntriesResponse::PartialSuccess(matching) => {
+        AppendAnswer::Success => w.u8(0),
+        AppendAnswer::PartialSuccess(matching) => {
             w.u8(1);
             w.opt(matching.as_ref(), Writer::log_id);
         }
-        AppendEntriesResponse::Conflict => w.u8(2),
-        AppendEntriesResponse::HigherVote(vote) => {
+        AppendAnswer::Conflict => w.u8(2),
+        AppendAnswer::HigherVote(vote) => {
             w.u8(3);
             w.vote(vote);
         }
@@ -213,13 +223,13 @@ pub(crate) fn encode_appended(response: &AppendEntriesResponse<Types>) -> Bytes 
     w.out.into()
 }
 
-pub(crate) fn decode_appended(bytes: &Bytes) -> Option<AppendEntriesResponse<Types>> {
+pub(crate) fn decode_appended(bytes: &Bytes) -> Option<AppendAnswer> {
     let mut r = Reader::new(bytes);
     let response = match r.u8()? {
-        0 => AppendEntriesResponse::Success,
-        1 => AppendEntriesResponse::PartialSuccess(r.opt(Reader::log_id)?),
-        2 => AppendEntriesResponse::Conflict,
-        3 => AppendEntriesResponse::HigherVote(r.vote()?),
+        0 => AppendAnswer::Success,
+        1 => AppendAnswer::PartialSuccess(r.opt(Reader::log_id)?),
+        2 => AppendAnswer::Conflict,
+        3 => AppendAnswer::HigherVote(r.vote()?),
         _ => return None,
     };
     r.end(response)
@@ -229,22 +239,23 @@ pub(crate) fn encode_vote(rpc: &VoteRequest<Types>) -> Bytes {
     let VoteRequest {
         vote,
         last_log_id,
-        leadership_transfer,
+        leadership_transfer_from,
     } = rpc;
     let mut w = Writer::default();
     w.vote(vote);
     w.opt(last_log_id.as_ref(), Writer::log_id);
-    w.bool(*leadership_transfer);
+    w.bool(leadership_transfer_from.is_some());
     w.out.into()
 }
 
 pub(crate) fn decode_vote(bytes: &Bytes) -> Option<VoteRequest<Types>> {
     let mut r = Reader::new(bytes);
-    let (vote, last_log_id, leadership_transfer) = (r.vote()?, r.opt(Reader::log_id)?, r.bool()?);
+    let (vote, last_log_id, is_transfer) = (r.vote()?, r.opt(Reader::log_id)?, r.bool()?);
     r.end(VoteRequest {
         vote,
         last_log_id,
-        leadership_transfer,
+        // The message does not name the leader that has handed over. `election::vote` needs only the fact.
+        leadership_transfer_from: is_transfer.then_some(vote),
     })
 }
 
@@ -503,15 +514,15 @@ mod tests {
         };
         check(&append, encode_append(append.clone()), decode_append);
         for response in [
-            AppendEntriesResponse::Success,
-            AppendEntriesResponse::PartialSuccess(Some(id(1, 2))),
-            AppendEntriesResponse::Conflict,
-            AppendEntriesResponse::HigherVote(vote),
+            AppendAnswer::Success,
+            AppendAnswer::PartialSuccess(Some(id(1, 2))),
+            AppendAnswer::Conflict,
+            AppendAnswer::HigherVote(vote),
         ] {
             check(&response, encode_appended(&response), decode_appended);
         }
         let mut request = VoteRequest::new(vote, Some(id(4, 9)));
-        request.leadership_transfer = true;
+        request.leadership_transfer_from = Some(vote);
         check(&request, encode_vote(&request), decode_vote);
         let voted = VoteResponse {
             vote,

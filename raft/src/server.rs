@@ -8,7 +8,7 @@ use bytes::Bytes;
 use fault_injection::Bug;
 use host::{DiskFile, OpenMode};
 use openraft::Snapshot;
-use openraft::raft::AppendEntriesResponse;
+use openraft::raft::AppendError;
 use tokio::sync::{Mutex, MutexGuard, Notify};
 
 use crate::committed::LocalLog;
@@ -18,7 +18,7 @@ use crate::error::SnapshotError;
 use crate::learners::{delivery, usage};
 use crate::machine::{Machine, Shared, blocking};
 use crate::peers::{PeerError, Peers};
-use crate::rpc::{self, RpcKind, SnapshotPiece};
+use crate::rpc::{self, AppendAnswer, RpcKind, SnapshotPiece};
 use crate::snapshot::SnapshotFile;
 use crate::terms::Terms;
 use crate::types::{SnapshotMeta, Types, Vote, log_id, log_pos, stored_vote};
@@ -155,12 +155,12 @@ impl Server {
             return Err(refused(self.shared.keep_committed(leader.node, index)));
         }
         let response = self.raft.append_entries(request).await.map_err(refused)?;
-        let response = match (response, sent) {
-            (AppendEntriesResponse::Success, Some(sent)) => self.appended(leader, sent),
-            (AppendEntriesResponse::HigherVote(own), _) => {
-                AppendEntriesResponse::HigherVote(self.next_term(leader, own))
+        let response = match response {
+            Ok(_) => sent.map_or(AppendAnswer::Success, |sent| self.appended(leader, sent)),
+            Err(AppendError::Conflict { log_id: _, hint: _ }) => AppendAnswer::Conflict,
+            Err(AppendError::HigherVote(own)) => {
+                AppendAnswer::HigherVote(self.next_term(leader, own))
             }
-            (response, _) => response,
         };
         Ok(rpc::encode_appended(&response))
     }
@@ -198,12 +198,12 @@ impl Server {
 
     /// The answer once the entries up to `sent` are in the log. If the log has more, it names the
     /// last one, see `Client::learn`.
-    fn appended(&self, leader: StoredVote, sent: LogPos) -> AppendEntriesResponse<Types> {
+    fn appended(&self, leader: StoredVote, sent: LogPos) -> AppendAnswer {
         match self.wal.last_durable(self.shared.config.group, leader) {
             Some(last) if last.index > sent.index => {
-                AppendEntriesResponse::PartialSuccess(Some(log_id(last)))
+                AppendAnswer::PartialSuccess(Some(log_id(last)))
             }
-            _ => AppendEntriesResponse::Success,
+            _ => AppendAnswer::Success,
         }
     }
 

@@ -34,7 +34,7 @@ test("the packed client installs alone, has types, and works outside the checkou
   const folder = join(environment.folder, "application");
   const run = async (command: string, args: string[], cwd = folder) =>
     (await promisify(execFile)(command, args, { cwd, timeout: COMMAND_MS_MAX })).stdout.trim();
-  const node = (...args: string[]) => run(process.execPath, ["--experimental-websocket", ...args]);
+  const node = (...args: string[]) => run(process.execPath, args);
   mkdirSync(folder);
   writeFileSync(join(folder, "package.json"), '{"type": "module"}');
   writeFileSync(join(folder, "plain.ts"), plainProgram(`${environment.url}live`));

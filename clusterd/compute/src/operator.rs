@@ -16,6 +16,7 @@ pub mod inbox;
 pub mod join;
 pub mod keying;
 pub mod merging;
+pub mod message_time;
 pub mod outputs;
 pub mod pieces;
 pub mod presorting;

@@ -50,7 +50,7 @@ pub struct PeekTask {
 }
 
 /// The batches of some workers.
-pub type GatheredBatches = SmallVec<[Arc<WorkerBatches>; 4]>;
+pub type GatheredBatches = SmallVec<Arc<WorkerBatches>, 4>;
 
 /// Combines the workers' answers.
 struct Gather {

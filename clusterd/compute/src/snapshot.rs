@@ -18,9 +18,9 @@ mod tests;
 
 use crate::data::shape::Shape;
 use crate::data::types::T;
+use crate::trace::BatchReader;
 use crate::trace::batch::SortedBatch;
 use crate::trace::{RowBatch, TraceBatch};
-use differential_dataflow::trace::BatchReader;
 use fault_injection::Bug;
 pub use layout::RowLayout;
 use merge::{Merge, Run};
@@ -67,7 +67,7 @@ pub trait BatchOwner: Send + Sync {
 }
 
 /// Workers or batches; mostly few.
-type ShortList<I> = SmallVec<[I; 8]>;
+type ShortList<I> = SmallVec<I, 8>;
 
 impl Snapshot {
     pub(crate) fn new(ts: T, shape: Shape, workers: &mut [Arc<WorkerBatches>]) -> Snapshot {

@@ -25,16 +25,18 @@ pub mod usage_changes;
 
 pub use batch::RowBatch;
 use differential_dataflow::operators::arrange::{Arranged, TraceAgent};
-use differential_dataflow::trace::{BatchReader, TraceReader};
-pub use form::TraceBatch;
+
+pub use form::{BatchReader, BatchSpan, TraceBatch};
 pub use spine::RowSpine;
 
 pub type RowTrace = TraceAgent<RowSpine>;
 pub type RowArranged<'s> = Arranged<'s, RowTrace>;
 
-/// The batches of a trace that have updates.
-pub fn batches_of(trace: &impl TraceReader<Batch = TraceBatch>) -> Vec<TraceBatch> {
-    let mut batches = vec![];
-    trace.map_batches(|batch| batches.extend((!batch.is_empty()).then(|| batch.clone())));
-    batches
+/// The batches of a trace that have updates. Differential's `map_spans` would copy each description.
+pub fn batches_of(trace: &RowTrace) -> Vec<TraceBatch> {
+    trace
+        .trace_box_unstable()
+        .borrow()
+        .trace()
+        .batches_with_updates()
 }

@@ -1,5 +1,6 @@
 //! A client of HTTP/1.1 servers. It does not follow redirects, and its callers limit the time.
 
+use crate::tls::crypto_provider;
 use crate::{AddressFilter, Tls, TlsMode, tls};
 use bytes::Bytes;
 use futures::future::{Fuse, FutureExt};
@@ -12,7 +13,6 @@ use hyper::header::{ACCEPT, HOST, USER_AGENT};
 use hyper::http::request::Builder;
 use hyper::{Method, Request, Response, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
-use rustls::crypto::ring::default_provider;
 use rustls::{ClientConfig, RootCertStore};
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -171,7 +171,7 @@ impl HttpUrl {
 fn trusting_the_system() -> Result<ClientConfig, rustls::Error> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let config = ClientConfig::builder_with_provider(Arc::new(crypto_provider()))
         .with_safe_default_protocol_versions()?;
     Ok(config.with_root_certificates(roots).with_no_client_auth())
 }

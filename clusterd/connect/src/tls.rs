@@ -10,7 +10,6 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -23,6 +22,15 @@ pub use certificate::Certificate;
 pub use verify::{Authorities, ServerVerifier, verify_tls12, verify_tls13};
 
 use crate::Error;
+
+/// The algorithms of TLS.
+#[expect(
+    deprecated,
+    reason = "the post-quantum provider, aws-lc-rs, would lengthen every first build"
+)]
+pub fn crypto_provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
 
 /// How much TLS has to prove, as `sslmode` of PostgreSQL's clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -80,7 +88,7 @@ pub fn config(tls: &Tls, host: &str) -> Result<ClientConfig, Error> {
             ServerVerifier::Host(authorities(pem)?, host.to_owned())
         }
     };
-    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let config = ClientConfig::builder_with_provider(Arc::new(crypto_provider()))
         .with_protocol_versions(&[&version::TLS13, &version::TLS12])
         .map_err(failed)?
         .dangerous()
@@ -108,7 +116,7 @@ pub fn certified(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<CertifiedKey, rustls::Error> {
-    let key = default_provider().key_provider.load_private_key(key)?;
+    let key = crypto_provider().key_provider.load_private_key(key)?;
     let own = CertifiedKey::new(chain, key);
     let expected = verify::parse(own.end_entity_cert()?)?.key_info;
     if own

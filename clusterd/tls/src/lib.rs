@@ -276,8 +276,9 @@ fn config(
     Ok(TlsAcceptor::from(Arc::new(config)))
 }
 
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+/// The algorithms of TLS.
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(connect::tls::crypto_provider())
 }
 
 fn certified(pair: Pair) -> Result<CertifiedKey, TlsError> {

@@ -89,7 +89,7 @@ fn vector<'a>(input: &mut &'a [u8], length_bytes: usize) -> Option<&'a [u8]> {
 /// The cryptography for connections that have passed `mask`.
 pub(super) fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
-        let mut provider = rustls::crypto::ring::default_provider();
+        let mut provider = connect::tls::crypto_provider();
         for suite in &mut provider.cipher_suites {
             *suite = unmasking(*suite);
         }

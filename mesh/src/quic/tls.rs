@@ -156,7 +156,11 @@ pub(super) fn any_of(credentials: &Credentials) -> Arc<dyn ServerCertVerifier> {
     Arc::new(verifier.expect("an authority"))
 }
 
-fn provider() -> Arc<CryptoProvider> {
+#[expect(
+    deprecated,
+    reason = "the post-quantum provider, aws-lc-rs, would lengthen every first build"
+)]
+pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 

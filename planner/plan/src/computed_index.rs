@@ -9,7 +9,7 @@ use crate::scalar::EvalCtx;
 use crate::{ScalarExpr, effort, guarded};
 use repr::{ColumnType, Datum, RowArena, RowPacker, SqlError, SqlType};
 use serde::{Deserialize, Serialize};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::collections::BTreeSet;
 
 /// A key may be larger than the values that it is computed from by this factor, plus
@@ -93,7 +93,7 @@ impl ComputedIndex {
         key: &mut RowPacker,
     ) -> KeyOutcome {
         let arity = self.inputs.last().map_or(0, |(column, _)| column + 1);
-        let mut row: SmallVec<[Datum<'_>; 16]> = smallvec![Datum::Null; arity];
+        let mut row: SmallVec<Datum<'_>, 16> = smallvec::from_elem(Datum::Null, arity);
         let mut bytes_max = KEY_EXTRA_BYTES_MAX;
         for ((column, ty), value) in self.inputs.iter().zip(values) {
             // ALTER COLUMN TYPE leaves deleted rows with values of the old type.

@@ -157,29 +157,144 @@ impl<'a> Datum<'a> {
         matches!(self, Datum::Bool(true))
     }
 
-    unwrap!(/** The boolean. */ unwrap_bool, Bool, bool);
-    unwrap!(/** The int2. */ unwrap_int16, Int16, i16);
-    unwrap!(/** The int4. */ unwrap_int32, Int32, i32);
-    unwrap!(/** The int8. */ unwrap_int64, Int64, i64);
-    unwrap!(/** The float4. */ unwrap_float32, Float32, f32);
-    unwrap!(/** The float8. */ unwrap_float64, Float64, f64);
-    unwrap!(/** The numeric, which the caller knows to fit 38 digits. */ unwrap_numeric, Numeric, Numeric);
-    unwrap!(/** The text. */ unwrap_str, String, &'a str);
-    unwrap!(/** The bytea. */ unwrap_bytes, Bytes, &'a [u8]);
-    unwrap!(/** The date. */ unwrap_date, Date, Date);
-    unwrap!(/** The time of day. */ unwrap_time, Time, Time);
-    unwrap!(/** The timestamp. */ unwrap_timestamp, Timestamp, PgTimestamp);
-    unwrap!(/** The timestamptz. */ unwrap_timestamptz, TimestampTz, PgTimestamp);
-    unwrap!(/** The interval. */ unwrap_interval, Interval, Interval);
-    unwrap!(/** The uuid. */ unwrap_uuid, Uuid, Uuid);
-    unwrap!(/** The inet or cidr. */ unwrap_inet, Inet, Inet);
-    unwrap!(/** The timetz. */ unwrap_timetz, TimeTz, TimeTz);
-    unwrap!(/** The citext. */ unwrap_citext, Citext, &'a str);
-    unwrap!(/** The OID. */ unwrap_oid, Oid, u32);
-    unwrap!(/** The mz_timestamp. */ unwrap_mz_timestamp, MzTimestamp, u64);
-    unwrap!(/** The array. */ unwrap_array, Array, ArrayRef<'a>);
-    unwrap!(/** The record. */ unwrap_record, Record, RecordRef<'a>);
-    unwrap!(/** The jsonb. */ unwrap_jsonb, Jsonb, JsonbRef<'a>);
+    unwrap!(
+        /** The boolean. */
+        unwrap_bool,
+        Bool,
+        bool
+    );
+    unwrap!(
+        /** The int2. */
+        unwrap_int16,
+        Int16,
+        i16
+    );
+    unwrap!(
+        /** The int4. */
+        unwrap_int32,
+        Int32,
+        i32
+    );
+    unwrap!(
+        /** The int8. */
+        unwrap_int64,
+        Int64,
+        i64
+    );
+    unwrap!(
+        /** The float4. */
+        unwrap_float32,
+        Float32,
+        f32
+    );
+    unwrap!(
+        /** The float8. */
+        unwrap_float64,
+        Float64,
+        f64
+    );
+    unwrap!(
+        /** The numeric, which the caller knows to fit 38 digits. */
+        unwrap_numeric,
+        Numeric,
+        Numeric
+    );
+    unwrap!(
+        /** The text. */
+        unwrap_str,
+        String,
+        &'a str
+    );
+    unwrap!(
+        /** The bytea. */
+        unwrap_bytes,
+        Bytes,
+        &'a [u8]
+    );
+    unwrap!(
+        /** The date. */
+        unwrap_date,
+        Date,
+        Date
+    );
+    unwrap!(
+        /** The time of day. */
+        unwrap_time,
+        Time,
+        Time
+    );
+    unwrap!(
+        /** The timestamp. */
+        unwrap_timestamp,
+        Timestamp,
+        PgTimestamp
+    );
+    unwrap!(
+        /** The timestamptz. */
+        unwrap_timestamptz,
+        TimestampTz,
+        PgTimestamp
+    );
+    unwrap!(
+        /** The interval. */
+        unwrap_interval,
+        Interval,
+        Interval
+    );
+    unwrap!(
+        /** The uuid. */
+        unwrap_uuid,
+        Uuid,
+        Uuid
+    );
+    unwrap!(
+        /** The inet or cidr. */
+        unwrap_inet,
+        Inet,
+        Inet
+    );
+    unwrap!(
+        /** The timetz. */
+        unwrap_timetz,
+        TimeTz,
+        TimeTz
+    );
+    unwrap!(
+        /** The citext. */
+        unwrap_citext,
+        Citext,
+        &'a str
+    );
+    unwrap!(
+        /** The OID. */
+        unwrap_oid,
+        Oid,
+        u32
+    );
+    unwrap!(
+        /** The mz_timestamp. */
+        unwrap_mz_timestamp,
+        MzTimestamp,
+        u64
+    );
+    unwrap!(
+        /** The array. */
+        unwrap_array,
+        Array,
+        ArrayRef<'a>
+    );
+    unwrap!(
+        /** The record. */
+        unwrap_record,
+        Record,
+        RecordRef<'a>
+    );
+    unwrap!(
+        /** The jsonb. */
+        unwrap_jsonb,
+        Jsonb,
+        JsonbRef<'a>
+    );
 
     /// The representative of all datums that are SQL-equal to this one under type `ty`: after it,
     /// equal packed bytes mean SQL-equal values. Values of types that differ in their modifier

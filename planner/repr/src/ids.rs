@@ -27,31 +27,38 @@ macro_rules! id {
 
 id!(
     /// A durable collection.
-    ShardId, "shard"
+    ShardId,
+    "shard"
 );
 id!(
     /// A pool of compute named by users.
-    ClusterId, "cluster"
+    ClusterId,
+    "cluster"
 );
 id!(
     /// One copy of a cluster's dataflows.
-    ReplicaId, "replica"
+    ReplicaId,
+    "replica"
 );
 id!(
     /// One process of the environment. Never reused.
-    NodeId, "n"
+    NodeId,
+    "n"
 );
 id!(
     /// A role, i.e. a user or a group of users.
-    RoleId, "role"
+    RoleId,
+    "role"
 );
 id!(
     /// A schema inside a database.
-    SchemaId, "schema"
+    SchemaId,
+    "schema"
 );
 id!(
     /// A database.
-    DatabaseId, "db"
+    DatabaseId,
+    "db"
 );
 
 /// A catalog item (table, view, index, ...). It equals the item's Postgres OID.

@@ -127,10 +127,8 @@ fn find_in_tail(a: u8, b: u8, bytes: &[u8], from: usize) -> usize {
 /// A bit for each byte that is `a` or `b`.
 #[inline(always)]
 fn matches_in(a: u8, b: u8, vector: [u8; VECTOR_BYTES]) -> u32 {
-    let vector = u8x16::new(vector);
-    (vector.cmp_eq(u8x16::splat(a)) | vector.cmp_eq(u8x16::splat(b)))
-        .move_mask()
-        .cast_unsigned()
+    let vector = u8x16::from_array(vector);
+    (vector.simd_eq(u8x16::splat(a)) | vector.simd_eq(u8x16::splat(b))).to_bitmask()
 }
 
 /// As `str::from_utf8`, but faster for ASCII.

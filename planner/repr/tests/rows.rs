@@ -582,9 +582,16 @@ fn golden_bytes() {
     );
 }
 
-/// Keys of `citext` are compared in lower case by every node that applies a commit. A toolchain with
-/// other case tables would make nodes of two releases disagree on the characters that it adds.
+/// Keys of `citext` are compared in lower case by every node that applies a commit. If a toolchain
+/// changes this fingerprint of Unicode 17, `repr::case` must leave out the pairs that it adds.
 #[test]
 fn the_case_tables_are_those_of_the_feature_level() {
-    assert_eq!(char::UNICODE_VERSION, (17, 0, 0));
+    let fingerprint = ('\0'..=char::MAX)
+        .map(|c| [c, repr::case::lower_char(c), repr::case::upper_char(c)])
+        .filter(|[c, lower, upper]| c != lower || c != upper)
+        .flatten()
+        .fold(0_u64, |hash, c| {
+            hash.wrapping_mul(31).wrapping_add(c.into())
+        });
+    assert_eq!(fingerprint, 0x6260_87dd_0ae0_6cd3);
 }

@@ -166,6 +166,10 @@ fn plan_join(
             keep_natural(qcx, &join.relation, &names);
             Some(names)
         }
+        JoinConstraint::UsingAlias(..) => {
+            return Err(unsupported_feature("an alias after USING")
+                .with_hint("Name the columns without it."));
+        }
         JoinConstraint::On(_) | JoinConstraint::None => None,
     };
     let both = left_scope.clone().concat(right.scope.clone());

@@ -334,9 +334,17 @@ pub(super) fn insert(
         Some(OnInsert::OnConflict(on)) => Some(on),
         Some(_) => return Err(SqlError::syntax(Some("ON"))),
     };
-    if !insert.assignments.is_empty() || insert.partitioned.is_some() || insert.overwrite {
+    if !insert.assignments.is_empty()
+        || insert.partitioned.is_some()
+        || insert.overwrite
+        || insert.by_name
+    {
         return Err(unsupported_feature("this form of INSERT"));
     }
+    let scx = &StatementContext {
+        overriding: insert.overriding,
+        ..*scx
+    };
     let target = target(scx.session, name, "insert into")?;
     if on_conflict.is_some() && matches!(target.item.kind, ItemKind::View(_)) {
         return Err(

@@ -4,7 +4,7 @@ use crate::types::missing::{is_missing, unsupported_type};
 use repr::{IntervalFields, IntervalTypmod, NumericTypmod, SqlError, SqlState, SqlType};
 use syntax::ast::sql::{
     self, ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, ObjectName, ObjectNamePart,
-    TimezoneInfo,
+    TimezoneInfo, TypeModifier,
 };
 use syntax::extension;
 use syntax::parse::fold;
@@ -101,7 +101,7 @@ fn is_known_elsewhere(name: &str) -> bool {
     is_missing(base) || matches!(base, "serial" | "bigserial" | "smallserial")
 }
 
-fn custom(name: &ObjectName, modifiers: &[String]) -> Result<SqlType, SqlError> {
+fn custom(name: &ObjectName, modifiers: &[TypeModifier]) -> Result<SqlType, SqlError> {
     let mut parts = vec![];
     for part in &name.0 {
         match part {
@@ -149,6 +149,10 @@ fn custom(name: &ObjectName, modifiers: &[String]) -> Result<SqlType, SqlError> 
     };
     let mut numbers = vec![];
     for modifier in modifiers {
+        let modifier = match modifier {
+            TypeModifier::Identifier(name) => &name.value,
+            TypeModifier::Number(text, _) | TypeModifier::String(text) => text,
+        };
         match modifier.parse::<i64>() {
             Ok(n) => numbers.push(n),
             Err(_) => {

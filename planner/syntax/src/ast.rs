@@ -31,7 +31,7 @@ pub use login::{LoginStatement, RuleMethod, ValidFor};
 pub use policy::{PolicyAction, PolicyClauses, PolicyStatement};
 use repr::Timestamp;
 pub use role::{Password, RoleOption, RoleSetting, RoleStatement};
-pub use sequence::{AlterSequence, CreateSequence, Overriding, SequenceChange, SequenceOption};
+pub use sequence::{AlterSequence, CreateSequence, SequenceChange, SequenceOption};
 pub use sqlparser::ast as sql;
 use sqlparser::ast::{DataType, Expr, Ident, ObjectName, Query};
 pub use sqlparser::tokenizer::Span;
@@ -187,11 +187,6 @@ pub enum Statement {
     },
     CreateSequence(CreateSequence),
     AlterSequence(AlterSequence),
-    /// `INSERT ... OVERRIDING {SYSTEM | USER} VALUE`.
-    InsertOverriding {
-        insert: Box<sql::Insert>,
-        overriding: Overriding,
-    },
     /// `PREPARE TRANSACTION 'name'`.
     PrepareTransaction,
     Do(Box<plpgsql::Body>),

@@ -5,8 +5,8 @@
 //! statement. PostgreSQL runs it once, too, because it cannot depend on the rows of the statement.
 
 use crate::ast::sql::{
-    self, Cte, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Select, SelectItem,
-    SetExpr, Statement, TableFactor, TableWithJoins, UpdateTableFromKind,
+    self, Cte, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, InTarget, Query, Select,
+    SelectItem, SetExpr, Statement, TableFactor, TableWithJoins, UpdateTableFromKind,
 };
 use crate::ast::{self, With};
 use crate::parse::Parse;
@@ -122,7 +122,7 @@ pub fn apart(statement: &ast::Statement, which: HoistScope) -> Result<Option<Wit
             taken.inside(&mut query.query)?;
             taken.queries
         }
-        ast::Statement::Insert(insert) | ast::Statement::InsertOverriding { insert, .. } => {
+        ast::Statement::Insert(insert) => {
             let mut taken = Hoister {
                 which,
                 first,
@@ -200,7 +200,11 @@ impl Hoister {
                     subquery: query, ..
                 },
             ) => self.query(query),
-            Some(Expr::InSubquery { expr, subquery, .. }) => {
+            Some(Expr::In {
+                expr,
+                target: InTarget::Subquery(subquery),
+                ..
+            }) => {
                 self.condition(Some(expr))?;
                 self.query(subquery)
             }

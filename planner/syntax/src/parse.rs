@@ -32,7 +32,7 @@ use crate::parse::connector::external;
 use crate::parse::control::{cursor, lock, notify, set, show, transaction};
 use crate::parse::ddl::function::{drop_function, function_keyword, statement_length};
 use crate::parse::ddl::retain::create_retaining;
-use crate::parse::ddl::sequence::take_overriding;
+
 use crate::parse::ddl::types::{drop_type, type_keyword};
 use crate::parse::ddl::{alter, comment};
 use crate::parse::query::{copy, explain, merge, with};
@@ -501,21 +501,10 @@ fn statement_inner(parser: &mut StatementParser<'_>) -> Parse<Statement> {
 }
 
 fn dml(parser: &mut StatementParser<'_>) -> Parse<Statement> {
-    let overriding = if parser.peek_words(&["INSERT"]) {
-        take_overriding(parser)
-    } else {
-        None
-    };
     let mut statement = parser.sql(|p| p.parse_statement())?;
     let locked = crate::hoist::take_locking(&mut statement, 0)?;
     let statement = match statement {
-        sql::Statement::Insert(insert) => {
-            let insert = Box::new(insert);
-            match overriding {
-                None => Statement::Insert(insert),
-                Some(overriding) => Statement::InsertOverriding { insert, overriding },
-            }
-        }
+        sql::Statement::Insert(insert) => Statement::Insert(Box::new(insert)),
         sql::Statement::Update(update) => Statement::Update(Box::new(update)),
         sql::Statement::Delete(delete) => Statement::Delete(Box::new(delete)),
         _ => return Err(parser.unexpected()),

@@ -364,13 +364,11 @@ where
     F::Output: Send,
 {
     fn wake(self: Arc<Self>) {
-        let woken = self
-            .phase
-            .fetch_update(SeqCst, SeqCst, |phase| match phase {
-                IDLE => Some(WOKEN),
-                POLLED => Some(POLLED_AND_WOKEN),
-                _ => None,
-            });
+        let woken = self.phase.try_update(SeqCst, SeqCst, |phase| match phase {
+            IDLE => Some(WOKEN),
+            POLLED => Some(POLLED_AND_WOKEN),
+            _ => None,
+        });
         if woken != Ok(IDLE) {
             return;
         }

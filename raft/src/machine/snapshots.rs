@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use host::Instant;
 use host::metrics::Histogram;
+use openraft::type_config::alias::SnapshotOf;
 use openraft::{RaftSnapshotBuilder, Snapshot};
 
-use super::{ClidOf, Inner, Shared, SnapshotWriter, blocking};
+use super::{Inner, Shared, SnapshotWriter, blocking};
 use crate::GroupConfig;
 use crate::error::SnapshotError;
 use crate::snapshot::SnapshotFile;
@@ -90,9 +91,7 @@ pub(crate) struct Builder {
 impl RaftSnapshotBuilder<Types> for Builder {
     type SnapshotData = SnapshotFile;
 
-    async fn build_snapshot(
-        &mut self,
-    ) -> io::Result<Snapshot<ClidOf, u64, crate::Member, SnapshotFile>> {
+    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Types, SnapshotFile>> {
         let clock = self.shared.host.clock.clone();
         let mut is_told = false;
         loop {

@@ -2,12 +2,13 @@
 //! answer shows about the follower.
 
 use openraft::error::RPCError;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError};
 
-use super::{Client, OLDER, unreachable_because};
+use super::{Appended, Client, OLDER, unreachable_because};
 use crate::disks::{Conflict, DiskState};
 use crate::read_index;
-use crate::types::{Types, Vote, log_pos};
+use crate::rpc::AppendAnswer;
+use crate::types::{Types, Vote, log_id, log_pos};
 use crate::wal::LogPos;
 
 /// The facts about a request that are needed to interpret its answer.
@@ -19,6 +20,26 @@ pub(super) struct SentAppend {
     pub last: Option<LogPos>,
     /// The position that the follower had acknowledged when the request was sent.
     pub acknowledged: Option<LogPos>,
+}
+
+impl SentAppend {
+    /// An [accepted](Client::accept) answer in openraft's terms.
+    pub fn result(self, answer: AppendAnswer) -> Appended {
+        match (answer, self.previous.map(log_id)) {
+            (AppendAnswer::Success, previous) => Ok(Ok(self.last.map(log_id).or(previous))),
+            // The next request would wait for the missing entries.
+            (AppendAnswer::PartialSuccess(_), _) => {
+                Err(unreachable_because("it has taken only some of the entries"))
+            }
+            (AppendAnswer::Conflict, Some(log_id)) => {
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
+            }
+            (AppendAnswer::Conflict, None) => {
+                Err(unreachable_because("it reports a conflict with no entry"))
+            }
+            (AppendAnswer::HigherVote(vote), _) => Ok(Err(AppendError::HigherVote(vote))),
+        }
+    }
 }
 
 impl Client {
@@ -56,30 +77,27 @@ impl Client {
         Ok(())
     }
 
-    /// Records the target's answer, and returns the answer for openraft.
+    /// Records the target's answer, and returns the one that openraft may see.
     pub(super) fn accept(
         &mut self,
         sent: SentAppend,
-        answer: AppendEntriesResponse<Types>,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        answer: AppendAnswer,
+    ) -> Result<AppendAnswer, RPCError<Types>> {
         let term = sent.leader.leader_id.term;
         self.note_contact(term);
         let answer = self.learn(sent.leader, sent.last.map(|last| last.index), answer);
         match (&answer, sent.previous, sent.last.or(sent.previous)) {
-            (AppendEntriesResponse::Success, _, Some(last)) => self.acknowledged(sent.leader, last),
-            (AppendEntriesResponse::Conflict, Some(previous), _) => {
+            (AppendAnswer::Success, _, Some(last)) => self.acknowledged(sent.leader, last),
+            (AppendAnswer::Conflict, Some(previous), _) => {
                 self.check_conflict(term, previous, sent.acknowledged)?;
-            }
-            (AppendEntriesResponse::Conflict, None, _) => {
-                return Err(unreachable_because("it reports a conflict with no entry"));
             }
             // After disks were set back, the target may return the later term that this node has
             // made up for it (`Server::next_term`). openraft would not step down for its own vote.
-            (AppendEntriesResponse::HigherVote(vote), _, _)
+            (AppendAnswer::HigherVote(vote), _, _)
                 if vote.leader_id.voted_for == self.shared.config.node =>
             {
                 let vote = Vote::new(vote.leader_id.term, self.target);
-                return Ok(AppendEntriesResponse::HigherVote(vote));
+                return Ok(AppendAnswer::HigherVote(vote));
             }
             _ => {}
         }
@@ -110,13 +128,8 @@ impl Client {
     /// A new openraft leader needs a dozen steps to find the last entry that it shares with a
     /// follower, and nothing is committed meanwhile. With this, only the first step costs a round
     /// trip.
-    fn learn(
-        &mut self,
-        leader: Vote,
-        sent: Option<u64>,
-        answer: AppendEntriesResponse<Types>,
-    ) -> AppendEntriesResponse<Types> {
-        let AppendEntriesResponse::PartialSuccess(Some(last)) = &answer else {
+    fn learn(&mut self, leader: Vote, sent: Option<u64>, answer: AppendAnswer) -> AppendAnswer {
+        let AppendAnswer::PartialSuccess(Some(last)) = &answer else {
             return answer;
         };
         let last = log_pos(last);
@@ -127,7 +140,7 @@ impl Client {
             self.has = Some((leader, last));
             self.acknowledged(leader, last);
         }
-        AppendEntriesResponse::Success
+        AppendAnswer::Success
     }
 
     fn acknowledged(&self, leader: Vote, last: LogPos) {
@@ -161,7 +174,7 @@ mod tests {
     use crate::machine::Shared;
     use crate::network::Network;
     use crate::peers::NoPeers;
-    use crate::types::{Entry, EntryPayload, log_id};
+    use crate::types::{Entry, EntryPayload};
     use crate::wal::{Wal, WalConfig};
     use crate::{ENV_GROUP, FatalHook, GroupClass, GroupConfig, Member};
     use host::Host;
@@ -195,7 +208,7 @@ mod tests {
             last: None,
             acknowledged: None,
         };
-        let higher = |node| AppendEntriesResponse::HigherVote(Vote::new(3, node));
+        let higher = |node| AppendAnswer::HigherVote(Vote::new(3, node));
         let mut client = client().await;
         assert_eq!(client.accept(sent, higher(1)).unwrap(), higher(2));
         assert_eq!(client.accept(sent, higher(3)).unwrap(), higher(3));

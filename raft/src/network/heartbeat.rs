@@ -6,11 +6,11 @@
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use openraft::error::RPCError;
-use openraft::network::RPCTypes;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
-use super::Client;
+use openraft::network::RPCTypes;
+use openraft::raft::AppendEntriesRequest;
+
+use super::{Appended, Client};
 use crate::rpc::{self, RpcKind};
 use crate::types::Types;
 
@@ -18,7 +18,7 @@ impl Client {
     pub(super) async fn send_heartbeat(
         &mut self,
         request: AppendEntriesRequest<Types>,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Appended {
         let sent = self.admit(&request)?;
         let term = sent.leader.leader_id.term;
         let (clock, timeouts) = (&self.shared.host.clock, &self.shared.timeouts);
@@ -60,6 +60,6 @@ impl Client {
         self.shared
             .check_quorum
             .note_heartbeat(self.target, sent_at);
-        self.accept(sent, answer)
+        sent.result(self.accept(sent, answer)?)
     }
 }

@@ -24,10 +24,10 @@ use futures::stream::{BoxStream, FuturesOrdered};
 use host::{BoxFuture, Instant};
 use openraft::error::RPCError;
 use openraft::network::RPCTypes;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 
 use super::append::SentAppend;
-use super::{Appended, Client, unreachable_because};
+use super::{Appended, Client};
 use crate::learners::{delivery, parents};
 use crate::peers::PeerError;
 use crate::rpc::{self, RpcKind};
@@ -205,14 +205,7 @@ impl AppendPipeline<'_> {
         if self.in_flight.is_empty() {
             self.client.losses = 0;
         }
-        let (previous, last) = (sent.previous, sent.last.or(sent.previous));
-        match self.client.accept(sent, answer)? {
-            // The next request would wait for the missing entries.
-            AppendEntriesResponse::PartialSuccess(_) => {
-                Err(unreachable_because("it has taken only some of the entries"))
-            }
-            answer => Ok(answer.into_stream_result(previous.map(log_id), last.map(log_id))),
-        }
+        sent.result(self.client.accept(sent, answer)?)
     }
 
     /// Errors: the oldest request is lost, or the follower needs log that has to be purged.

@@ -55,6 +55,14 @@ impl openraft::async_runtime::Instant for GroupInstant {
     fn now() -> GroupInstant {
         GroupInstant::now()
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<GroupInstant> {
+        self.0.checked_add(duration).map(GroupInstant)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<GroupInstant> {
+        self.0.checked_sub(duration).map(GroupInstant)
+    }
 }
 
 impl Add<Duration> for GroupInstant {

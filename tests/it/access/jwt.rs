@@ -281,7 +281,7 @@ fn an_issuer_with_https_needs_a_trusted_certificate() {
         let sql = node.sql_after(&jwt::setup().join(";")).await;
         for (number, identity, expected) in [(101, trusted, "app_user 7"), (102, other, "57P03")] {
             let config = rustls::ServerConfig::builder_with_provider(Arc::new(
-                rustls::crypto::ring::default_provider(),
+                harness::certificates::crypto_provider(),
             ))
             .with_safe_default_protocol_versions()
             .expect("versions")

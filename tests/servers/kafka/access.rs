@@ -47,7 +47,7 @@ impl Authority {
     /// A server that demands certificates of its clients.
     pub fn server(&self, name: &str) -> TlsAcceptor {
         let parse = |pem: &[u8]| CertificateDer::from_pem_slice(pem).expect("a certificate");
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(harness::certificates::crypto_provider());
         let mut roots = rustls::RootCertStore::empty();
         roots.add(parse(&self.pem)).expect("a root");
         let clients = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());

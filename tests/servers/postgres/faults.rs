@@ -146,7 +146,7 @@ impl Nemesis {
             let is_over = chosen > 2
                 || self
                     .left
-                    .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take)
+                    .try_update(Ordering::Relaxed, Ordering::Relaxed, take)
                     .is_err();
             let report = |fault| {
                 let sender = slot.lock().expect("no panic").take();

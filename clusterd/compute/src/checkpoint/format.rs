@@ -6,11 +6,12 @@
 
 use super::{Checkpoint, DataflowState};
 use crate::data::types::T;
+use crate::trace::BatchReader;
 use crate::trace::batch::SortedBatch;
 use crate::trace::merged::MergedRows;
 use crate::trace::registry::CapturedTrace;
 use crate::trace::{TraceBatch, stored};
-use differential_dataflow::trace::{BatchReader, Description};
+use differential_dataflow::trace::Description;
 use parts::{Result, Run, Scan, Store};
 use repr::{GlobalId, SqlError, SqlState, codec};
 use serde::{Deserialize, Serialize};

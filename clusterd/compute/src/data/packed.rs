@@ -276,7 +276,7 @@ impl ListBuilder {
 }
 
 /// Rows with multiplicities; mostly few.
-pub type Unpacked<'a> = SmallVec<[(RowRef<'a>, WideDiff); 4]>;
+pub type Unpacked<'a> = SmallVec<(RowRef<'a>, WideDiff), 4>;
 
 /// Adds up the multiplicities of equal rows, and removes those of zero.
 pub fn consolidated(mut rows: Unpacked<'_>) -> Unpacked<'_> {

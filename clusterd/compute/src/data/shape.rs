@@ -1,7 +1,7 @@
 //! Which worker and which process of a replica own a key.
 
 use repr::{Row, RowRef};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// The size of a replica. Its workers are numbered process by process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,9 +51,9 @@ impl Shape {
     }
 
     /// The workers of one process whose batches a peek reads, chosen in the same way.
-    pub(crate) fn local_workers_of(self, keys: Option<&[Row]>) -> SmallVec<[usize; 4]> {
+    pub(crate) fn local_workers_of(self, keys: Option<&[Row]>) -> SmallVec<usize, 4> {
         match keys {
-            Some([]) => smallvec![0],
+            Some([]) => SmallVec::from([0]),
             Some(keys) if self.workers > 1 => {
                 let mut owners = SmallVec::new();
                 for owner in keys.iter().map(|key| self.local_worker_of(key.as_ref())) {

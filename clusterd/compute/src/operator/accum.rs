@@ -21,7 +21,7 @@ use smallvec::SmallVec;
 /// Counters of one group, or changes to them. The first slot is the number of rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Accum {
-    slots: SmallVec<[i128; 3]>,
+    slots: SmallVec<i128, 3>,
     sparse: Sparse,
 }
 
@@ -52,7 +52,7 @@ impl Accum {
     /// Drops trailing zeros.
     pub fn new(slots: &[i128], sparse: Sparse) -> Self {
         let len = slots.iter().rposition(|s| *s != 0).map_or(0, |i| i + 1);
-        let slots = SmallVec::from_slice(&slots[..len]);
+        let slots = SmallVec::from(&slots[..len]);
         Accum { slots, sparse }
     }
 
@@ -436,7 +436,7 @@ impl AccumPlan {
             self.accumulate(|i| &args[i], diff, &mut accum.slots, &mut accum.sparse);
             return accum.trim();
         }
-        let mut slots: SmallVec<[i128; 8]> = SmallVec::from_elem(0, self.slots);
+        let mut slots: SmallVec<i128, 8> = smallvec::from_elem(0, self.slots);
         self.accumulate(|i| &args[i], diff, &mut slots, &mut accum.sparse);
         accum.add(&Accum::new(&slots, Sparse::default()));
     }

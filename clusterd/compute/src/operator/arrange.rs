@@ -7,6 +7,7 @@ use crate::data::types::*;
 use crate::operator::channel::{self, Edge, KeyedRows};
 use crate::operator::inbox::Inbox;
 use crate::operator::keying::{Keying, key_rows};
+use crate::operator::message_time::MessageTime;
 use crate::operator::outputs::Changes;
 use crate::operator::pieces::{BYTES_PER_ROW, ROWS_PER_PIECE, in_pieces};
 use crate::operator::row_mfp::RowMfp;
@@ -18,7 +19,7 @@ use crate::trace::exert::Urgency;
 use crate::trace::footprint::Footprint;
 use crate::trace::registry::TraceProgress;
 use crate::trace::resources::Resources;
-use crate::trace::{RowArranged, RowBatch, RowSpine, TraceBatch, batches_of};
+use crate::trace::{BatchSpan, RowArranged, RowBatch, RowSpine, TraceBatch};
 use differential_dataflow::operators::arrange::agent::trace_box::TraceBox;
 use differential_dataflow::operators::arrange::{Arranged, TraceAgent, TraceWriter};
 use differential_dataflow::trace::{Cursor, Navigable};
@@ -30,6 +31,7 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use timely::dataflow::operators::Capability;
 use timely::dataflow::operators::generic::builder_rc::OperatorBuilder;
+use timely::progress::Stamp;
 
 /// An arrangement available to operators of the dataflow.
 #[derive(Clone)]
@@ -113,11 +115,11 @@ fn arrange_edges<'s>(
     let (reader, mut writer) = TraceAgent::new(spine, info, None);
     let trace = Rc::downgrade(&reader.trace_box_unstable());
     let weak = trace.clone();
-    let (progress, restored) =
-        resources.register_trace(move || Some(batches_of(weak.upgrade()?.borrow().trace())));
+    let (progress, restored) = resources
+        .register_trace(move || Some(weak.upgrade()?.borrow().trace().batches_with_updates()));
     restored
         .into_iter()
-        .for_each(|batch| writer.insert(batch, Some(0)));
+        .for_each(|batch| writer.insert(batch.into(), Stamp::from_elem(0)));
     let start = footprint.registry().resumed_at().map_or(0, |time| time + 1);
     let mut arranging = Arranging {
         inbox: Inbox::default(),
@@ -136,7 +138,9 @@ fn arrange_edges<'s>(
 
             let mut slice = scheduler.begin();
             let is_behind = arranging.resume_work(frontier, &mut slice, |capability, batch| {
-                output.activate().give(capability, &mut vec![batch]);
+                output
+                    .activate()
+                    .give(capability, &mut vec![BatchSpan::from(batch)]);
             });
             scheduler.end(is_behind);
             merge(&mut arranging, &merges, is_behind);
@@ -209,7 +213,8 @@ impl Arranging {
             };
             let capability = self.held.as_mut().expect("held while updates wait");
             let time = *capability.time();
-            self.writer.insert(batch.clone(), Some(time));
+            self.writer
+                .insert(batch.clone().into(), Stamp::from_elem(time));
             send(capability, batch);
             match self.batcher.earliest() {
                 Some(time) => capability.downgrade(&time),
@@ -292,7 +297,8 @@ pub fn flatten<'s>(
         }),
     };
     let lookup = flattening.lookup.clone();
-    let begin = move |batches, resources: &Resources| {
+    let begin = move |spans: Vec<BatchSpan>, resources: &Resources| {
+        let batches = spans.into_iter().filter_map(|span| span.inner).collect();
         let selection = || lookup.clone().map_or(Selection::All, Selection::Keys);
         Reading::new(Chunks::new(batches, selection, resources))
     };

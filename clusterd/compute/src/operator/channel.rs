@@ -24,8 +24,8 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use timely::Accountable;
 use timely::communication::{Pull, Push};
-use timely::dataflow::channels::Message;
 use timely::dataflow::channels::pact::{LogPusher, ParallelizationContract};
+use timely::dataflow::channels::{Message, Stamp};
 use timely::dataflow::operators::generic::InputHandleCore;
 use timely::dataflow::operators::generic::builder_rc::OperatorBuilder;
 use timely::logging::TimelyLogger;
@@ -192,9 +192,13 @@ struct EdgeSender {
 
 impl Push<Message<T, Updates>> for EdgeSender {
     fn push(&mut self, message: &mut Option<Message<T, Updates>>) {
-        let Some(Message { time, mut data, .. }) = message.take() else {
+        let Some(Message {
+            stamp, mut data, ..
+        }) = message.take()
+        else {
             return;
         };
+        let time = *stamp.expect_singleton();
         let count = data.len();
         self.transforms
             .iter_mut()
@@ -222,9 +226,9 @@ struct Router {
 impl Router {
     fn send(&mut self, worker: usize, time: T, updates: Updates) {
         if worker == self.index {
-            self.own.send(Message::new(time, updates));
+            self.own.send(Message::new(Stamp::from_elem(time), updates));
         } else {
-            self.peers[worker].send(Envelope::new(Message::new(time, updates)));
+            self.peers[worker].send(Envelope::new(Message::new(Stamp::from_elem(time), updates)));
         }
     }
 

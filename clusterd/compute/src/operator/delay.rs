@@ -14,6 +14,7 @@ use crate::data::rows::Item;
 use crate::data::types::{Append, Rows, T, Update, Updates, WideDiff, total};
 use crate::data::updates::MESSAGE_UPDATES;
 use crate::operator::channel;
+use crate::operator::message_time::MessageTime;
 use crate::pace::{SchedulerHandle, Slice, Stall};
 use crate::trace::batcher::Batcher;
 use crate::trace::chunks::Selection;

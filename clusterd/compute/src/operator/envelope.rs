@@ -10,7 +10,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use std::cell::OnceCell;
 use timely::bytes::arc::Bytes;
 use timely::communication::Bytesable;
-use timely::dataflow::channels::Message;
+use timely::dataflow::channels::{Message, Stamp};
 
 pub struct Envelope {
     message: Message<T, Updates>,
@@ -32,7 +32,7 @@ impl Envelope {
 
     fn encoded(&self) -> &[u8] {
         self.encoded.get_or_init(|| {
-            let (base, updates) = (self.message.time, &self.message.data);
+            let (base, updates) = (*self.message.stamp.expect_singleton(), &self.message.data);
             let mut out = Vec::with_capacity(updates.heap_bytes());
             encode((base, updates.len()), &mut out);
             for Update {
@@ -67,7 +67,7 @@ impl Bytesable for Envelope {
             }
         }));
         assert!(bytes.is_empty(), "a message is longer than its updates");
-        Envelope::new(Message::new(base, updates))
+        Envelope::new(Message::new(Stamp::from_elem(base), updates))
     }
 
     fn length_in_bytes(&self) -> usize {

@@ -125,8 +125,7 @@ impl Calls {
 
     fn begin(&mut self, row: RowRef<'_>) -> Result<TableRows, SqlError> {
         let added = self.arguments.view(&[row], |args| {
-            let args: SmallVec<[Datum<'_>; 4]> =
-                (0..args.arity()).map(|i| *args.value(i)).collect();
+            let args: SmallVec<Datum<'_>, 4> = (0..args.arity()).map(|i| *args.value(i)).collect();
             guarded(|| self.func.eval(&self.ctx, &args))
         })?;
         added.unwrap_or_else(|| Ok(Box::new(std::iter::empty())))
@@ -147,7 +146,7 @@ mod tests {
     use repr::{Row, SqlType};
     use std::cell::Cell;
     use std::rc::Rc;
-    use timely::dataflow::operators::{Input, InspectCore};
+    use timely::dataflow::operators::{Input, Inspect};
 
     #[test]
     fn a_turn_makes_few_rows_if_they_are_wide() {
@@ -163,7 +162,7 @@ mod tests {
                 let func = TableFunc::GenerateSeriesInt64;
                 let mfp = Mfp::identity(2);
                 let (rows, _) = flat_map(rows, &func, &args, &mfp, "wide");
-                rows.inspect_container(move |event| {
+                rows.inspect_core(move |event| {
                     count.set(count.get() + event.map_or(0, |(_, updates)| updates.byte_len()))
                 });
                 input

@@ -27,12 +27,12 @@ use crate::data::types::*;
 use crate::operator::channel::{self, KeyedRows};
 use crate::operator::outputs::{Capabilities, Changes, Outputs};
 use crate::pace::{SchedulerHandle, Slice, Stall};
+use crate::trace::BatchReader;
 use crate::trace::batch::NewCombiner;
 use crate::trace::batcher::Batcher;
 use crate::trace::footprint::Footprint;
 use crate::trace::resources::Resources;
 use cache::GroupCache;
-use differential_dataflow::trace::BatchReader;
 pub use head::Head;
 use pass::Pass;
 use repr::{Row, RowRef};
@@ -262,7 +262,8 @@ mod tests {
     use std::rc::Rc;
     use timely::container::CapacityContainerBuilder;
     use timely::dataflow::InputHandle;
-    use timely::dataflow::operators::{Input, InspectCore, Probe};
+    use timely::dataflow::operators::{Input, Inspect, Probe};
+    use timely::progress::Stamp;
     use timely::worker::Worker;
 
     /// Emits the sum of a group as a difference whenever output is requested.
@@ -300,7 +301,7 @@ mod tests {
         timely::execute_directly(move |worker| {
             let emitted = Rc::new(RefCell::new(vec![]));
             let seen = Rc::clone(&emitted);
-            let see = move |event: Result<(&T, &Updates), &[T]>| {
+            let see = move |event: Result<(&Stamp<T>, &Updates), &[T]>| {
                 seen.borrow_mut().extend(
                     event
                         .iter()
@@ -320,7 +321,7 @@ mod tests {
                     &Footprint::default(),
                     "sums",
                 );
-                (input, rows.inspect_container(see).probe().0)
+                (input, rows.inspect_core(see).probe().0)
             });
             feed(&mut input, worker);
             input.advance_to(7);

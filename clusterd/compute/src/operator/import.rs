@@ -11,7 +11,7 @@ use crate::trace::footprint::Footprint;
 use crate::trace::{RowArranged, RowSpine, RowTrace};
 use differential_dataflow::operators::arrange::agent::trace_box::TraceBox;
 use differential_dataflow::operators::arrange::{Arranged, ShutdownButton, TraceReplayInstruction};
-use differential_dataflow::trace::BatchReader;
+
 use fault_injection::Bug;
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
@@ -129,7 +129,7 @@ pub fn import<'s>(
             let passes = |instruction: &&TraceReplayInstruction<RowSpine>| {
                 let upper = match instruction {
                     TraceReplayInstruction::Frontier(upper) => upper,
-                    TraceReplayInstruction::Batch(batch, _) => batch.upper(),
+                    TraceReplayInstruction::Span(span, _) => span.upper(),
                 };
                 barrier
                     .zip(upper.first())
@@ -141,12 +141,13 @@ pub fn import<'s>(
                     TraceReplayInstruction::Frontier(frontier) => {
                         advance(held, frontier.first().copied())
                     }
-                    TraceReplayInstruction::Batch(batch, Some(time)) if !batch.is_empty() => {
-                        let time = held.first().map_or(time, |held| time.max(*held.time()));
-                        output.session(&held.delayed(&time)).give(batch);
+                    TraceReplayInstruction::Span(span, stamp) => {
+                        // A span without a time has no updates.
+                        if let Some(&time) = stamp.least().filter(|_| span.has_updates()) {
+                            let time = held.first().map_or(time, |held| time.max(*held.time()));
+                            output.session(&held.delayed(&time)).give(span);
+                        }
                     }
-                    // A batch without a time has no updates.
-                    TraceReplayInstruction::Batch(..) => {}
                 }
             }
             // Only now, because the batches in the queue may have earlier updates.

@@ -1,7 +1,7 @@
 //! Messages that an operator has received but not processed.
 
 use crate::data::types::{T, Updates};
-use crate::trace::TraceBatch;
+use crate::trace::BatchSpan;
 use std::collections::VecDeque;
 use timely::Accountable;
 use timely::communication::Pull;
@@ -22,7 +22,7 @@ impl Payload for Updates {
 }
 
 /// Batches belong to their trace.
-impl Payload for Vec<TraceBatch> {
+impl Payload for Vec<BatchSpan> {
     fn own_bytes(&self) -> usize {
         0
     }

@@ -10,6 +10,7 @@ use crate::data::error_row;
 use crate::data::types::*;
 use crate::data::updates::UpdateReader;
 use crate::operator::channel::{self, Edge, KeyedRows};
+use crate::operator::message_time::MessageTime;
 use crate::pace::{SchedulerHandle, is_piece_spent};
 use crate::trace::footprint::Footprint;
 use plan::lir::KeyValPermutation;

@@ -2,6 +2,7 @@
 
 use crate::data::error_row;
 use crate::data::types::{Rows, T, Updates, WideDiff};
+use crate::operator::message_time::MessageTime;
 use crate::pace::is_piece_spent;
 use repr::SqlError;
 use timely::dataflow::channels::pushers::Output;

@@ -5,6 +5,7 @@
 
 use super::inbox::Inbox;
 use crate::data::types::{T, Updates};
+use crate::operator::message_time::MessageTime;
 use crate::operator::outputs::Capabilities;
 use crate::pace::{Slice, Stall};
 use crate::trace::TraceBatch;

@@ -80,7 +80,7 @@ pub struct Added {
 }
 
 /// For each entry of a leaf the list from it on, and then the empty list.
-type Suffixes<'a> = SmallVec<[List<'a>; LEAF_ENTRIES_MAX + 4]>;
+type Suffixes<'a> = SmallVec<List<'a>, { LEAF_ENTRIES_MAX + 4 }>;
 
 fn is_kept(entry: &Entry<'_>) -> bool {
     entry.count != WideDiff::ZERO || !entry.children.is_empty()

@@ -3,14 +3,15 @@
 use super::merging::{Mergeable, merge, new_spine};
 use crate::data::types::{ScopeT, T};
 use crate::pace::SchedulerHandle;
+use crate::trace::BatchReader;
 use crate::trace::batcher::Batcher;
 use crate::trace::chunks::{Chunks, Selection};
 use crate::trace::exert::Urgency;
 use crate::trace::key_reader::KeyReader;
 use crate::trace::registry::TraceProgress;
 use crate::trace::resources::Resources;
-use crate::trace::{RowSpine, TraceBatch, batches_of};
-use differential_dataflow::trace::{BatchReader, Trace, TraceReader};
+use crate::trace::{RowSpine, TraceBatch};
+use differential_dataflow::trace::{Trace, TraceReader};
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -31,7 +32,7 @@ impl StateTrace {
         let spine = Rc::new(RefCell::new(new_spine(scope, address, resources)));
         let weak = Rc::downgrade(&spine);
         let (progress, restored) =
-            resources.register_trace(move || Some(batches_of(&*weak.upgrade()?.borrow())));
+            resources.register_trace(move || Some(weak.upgrade()?.borrow().batches_with_updates()));
         let mut trace = StateTrace {
             spine,
             progress,
@@ -53,7 +54,7 @@ impl StateTrace {
         let mut spine = self.spine.borrow_mut();
         spine.set_logical_compaction(batch.upper().borrow());
         spine.set_physical_compaction(batch.upper().borrow());
-        spine.insert(batch);
+        spine.insert(batch.into());
     }
 
     /// See [`TraceProgress::advance_to`].
@@ -72,7 +73,7 @@ impl StateTrace {
         next: Option<&TraceBatch>,
         selection: impl FnOnce() -> Selection,
     ) -> KeyReader {
-        let mut batches = batches_of(&*self.spine.borrow());
+        let mut batches = self.spine.borrow().batches_with_updates();
         batches.extend(next.cloned());
         KeyReader::new(Chunks::new(batches, selection, &self.resources))
     }

@@ -67,7 +67,7 @@ impl Snapshot {
         go_on: &dyn Fn() -> bool,
         see: &mut dyn FnMut(RowRef<'_>, Diff) -> bool,
     ) -> Result<bool, SqlError> {
-        let mut keys: SmallVec<[&Row; 4]> = keys.iter().collect();
+        let mut keys: SmallVec<&Row, 4> = keys.iter().collect();
         keys.sort_unstable();
         keys.dedup();
         for (key, number) in keys.into_iter().zip(1..) {
@@ -164,7 +164,7 @@ impl<'a> Transform<'a> {
     fn apply(&mut self, row: RowRef<'_>, ts: T) -> Result<Option<Row>, SqlError> {
         match self {
             Transform::Project(projection, packer) => {
-                let mut columns: SmallVec<[RowRef<'_>; 24]> = SmallVec::new();
+                let mut columns: SmallVec<RowRef<'_>, 24> = SmallVec::new();
                 let mut datums = row.iter();
                 for column in projection.iter() {
                     while columns.len() <= *column {

@@ -4,10 +4,10 @@ use super::Snapshot;
 use super::layout::RowBuilder;
 use super::merge::{CHECK_BYTES, multiplicity};
 use super::span::Span;
+use crate::trace::BatchReader;
 use crate::trace::TraceBatch;
 use crate::trace::merged::MergedRows;
 use crate::trace::stored::StoredBatch;
-use differential_dataflow::trace::BatchReader;
 use parts::{KeyRange, Scan};
 use repr::{Diff, RowRef, SqlError};
 

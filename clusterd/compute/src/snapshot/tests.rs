@@ -143,8 +143,12 @@ fn scans_show_their_range_in_both_directions() {
             });
             let is_within = |(row, _): &&(Row, Diff)| {
                 let key = key_of(row, key);
-                (lower, Bound::Unbounded).contains(&&key[..values[0].len()])
-                    && (Bound::Unbounded, upper).contains(&&key[..values[1].len()])
+                let contains = |range: (Bound<&[Datum<'_>]>, Bound<&[Datum<'_>]>),
+                                length: usize| {
+                    RangeBounds::<[Datum<'_>]>::contains(&range, &key[..length])
+                };
+                contains((lower, Bound::Unbounded), values[0].len())
+                    && contains((Bound::Unbounded, upper), values[1].len())
             };
             let mut expected: Rows = rows.iter().filter(is_within).cloned().collect();
             assert!(expected.is_empty() || snapshot.estimate(&(lower, upper)).unwrap() > 0);

@@ -12,13 +12,14 @@ mod sort;
 use crate::data::key::KeyRef;
 use crate::data::rows::{Ends, KeyContainer, PrefixedBytes, RowContainer, trim};
 use crate::data::types::{T, WideDiff};
+use crate::trace::BatchReader;
 pub use buffer::UpdateBuffer;
 #[cfg(test)]
 pub use buffer::batch_of;
 pub use builder::{BatchBuilder, span};
 use differential_dataflow::consolidation::consolidate;
 use differential_dataflow::trace::implementations::BatchContainer;
-use differential_dataflow::trace::{BatchReader, Cursor, Description};
+use differential_dataflow::trace::{Cursor, Description};
 pub use merge::{Combiner, NewCombiner, SortedMerger};
 use repr::{Row, RowRef};
 pub use runs::RunMerger;
@@ -289,8 +290,6 @@ impl SortedBatch {
 }
 
 impl BatchReader for SortedBatch {
-    type Time = T;
-
     fn len(&self) -> usize {
         self.updates.count
     }

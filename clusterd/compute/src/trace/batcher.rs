@@ -300,8 +300,8 @@ mod tests {
     use super::*;
     use crate::data::types::{KeyedUpdate, WideDiff};
     use crate::random::Random;
+    use crate::trace::BatchReader;
     use crate::trace::footprint::Footprint;
-    use differential_dataflow::trace::BatchReader;
     use differential_dataflow::trace::{Cursor, Navigable};
     use repr::{Datum, Row};
 

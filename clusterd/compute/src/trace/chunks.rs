@@ -13,7 +13,7 @@ use crate::data::key::Key;
 use crate::data::ordered;
 use crate::data::types::{WideDiff, total};
 use crate::pace::Stall;
-use differential_dataflow::trace::BatchReader;
+use crate::trace::BatchReader;
 use differential_dataflow::trace::implementations::BatchContainer;
 use fault_injection::Bug;
 use parts::{Caching, Scan};

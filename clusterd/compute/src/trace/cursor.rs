@@ -9,14 +9,14 @@ use crate::data::rows::{PrefixedBytes, RowContainer};
 use crate::data::types::{T, WideDiff};
 use differential_dataflow::trace::implementations::BatchContainer;
 use repr::RowRef;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::cmp::Ordering;
 use std::ops::Range;
 
 /// Each call must get the same batches.
 pub struct MergingCursor {
     /// For each batch, the first key that has been neither skipped nor opened.
-    next_keys: SmallVec<[usize; 8]>,
+    next_keys: SmallVec<usize, 8>,
     /// The batches that have the key which was opened last, the oldest first.
     open: Vec<OpenKey>,
     /// The number of unread values in all of these batches.
@@ -33,7 +33,7 @@ impl MergingCursor {
     /// No key is open.
     pub fn new(batches: &[RowBatch]) -> MergingCursor {
         MergingCursor {
-            next_keys: smallvec![0; batches.len()],
+            next_keys: smallvec::from_elem(0, batches.len()),
             open: vec![],
             values_left: 0,
         }

@@ -5,13 +5,36 @@ use super::stored::StoredBatch;
 use crate::data::types::T;
 use crate::pace;
 use differential_dataflow::lattice::Lattice;
-use differential_dataflow::trace::{Batch, BatchReader, Description, Merger};
+use differential_dataflow::trace::{Description, Span};
 use std::sync::Arc;
 use timely::PartialOrder;
 use timely::progress::frontier::{Antichain, AntichainRef};
 
 /// Freeing the inputs of a smaller merge takes less time than a turn of the worker for it.
 const FREED_AT_ONCE_BYTES: usize = 1 << 20;
+
+/// The size and the times of a batch, wherever its updates are.
+pub trait BatchReader {
+    /// The number of updates.
+    fn len(&self) -> usize;
+
+    fn description(&self) -> &Description<T>;
+
+    fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    fn lower(&self) -> &Antichain<T> {
+        self.description().lower()
+    }
+
+    fn upper(&self) -> &Antichain<T> {
+        self.description().upper()
+    }
+}
+
+/// A batch as differential's traces and streams of arrangements carry it.
+pub type BatchSpan = Span<T, TraceBatch>;
 
 #[derive(Clone)]
 pub enum TraceBatch {
@@ -20,6 +43,10 @@ pub enum TraceBatch {
 }
 
 impl TraceBatch {
+    pub fn empty(lower: Antichain<T>, upper: Antichain<T>) -> TraceBatch {
+        BatchSpan::empty(lower, upper).into()
+    }
+
     #[inline]
     pub fn in_memory(&self) -> Option<&RowBatch> {
         match self {
@@ -66,8 +93,6 @@ impl TraceBatch {
 }
 
 impl BatchReader for TraceBatch {
-    type Time = T;
-
     #[inline]
     fn len(&self) -> usize {
         match self {
@@ -85,12 +110,18 @@ impl BatchReader for TraceBatch {
     }
 }
 
-impl Batch for TraceBatch {
-    type Merger = Merging;
+impl From<TraceBatch> for BatchSpan {
+    fn from(batch: TraceBatch) -> BatchSpan {
+        Span::new(
+            batch.description().clone(),
+            (!batch.is_empty()).then_some(batch),
+        )
+    }
+}
 
-    fn empty(lower: Antichain<T>, upper: Antichain<T>) -> Self {
-        let description = Description::new(lower, upper, Antichain::from_elem(0));
-        TraceBatch::Memory(BatchBuilder::default().done(description))
+impl From<BatchSpan> for TraceBatch {
+    fn from(Span { desc, inner }: BatchSpan) -> TraceBatch {
+        inner.unwrap_or_else(|| TraceBatch::Memory(BatchBuilder::default().done(desc)))
     }
 }
 
@@ -141,20 +172,8 @@ impl Merging {
     pub fn resume_work(&mut self, updates_max: usize) -> bool {
         self.merger.work(&in_memory(&self.inputs), updates_max)
     }
-}
 
-impl Merger<TraceBatch> for Merging {
-    fn new(first: &TraceBatch, second: &TraceBatch, since: AntichainRef<'_, T>) -> Self {
-        Merging::new(vec![first.clone(), second.clone()], since)
-    }
-
-    fn work(&mut self, _: &TraceBatch, _: &TraceBatch, fuel: &mut isize) {
-        if !self.resume_work((*fuel).max(0).unsigned_abs()) {
-            *fuel = 0;
-        }
-    }
-
-    fn done(self) -> TraceBatch {
+    pub fn done(self) -> TraceBatch {
         if self.heap_bytes() > FREED_AT_ONCE_BYTES {
             pace::discard(self.inputs);
         }

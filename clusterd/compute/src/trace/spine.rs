@@ -25,9 +25,10 @@ use crate::trace::exert::{Exertion, Urgency};
 use crate::trace::footprint::Footprint;
 use crate::trace::form::Merging;
 use crate::trace::resources::Resources;
+use crate::trace::{BatchReader, BatchSpan};
 use differential_dataflow::logging::Logger;
 use differential_dataflow::trace::implementations::BatchContainer;
-use differential_dataflow::trace::{Batch, BatchReader, ExertionLogic, Merger, Trace, TraceReader};
+use differential_dataflow::trace::{ExertionLogic, Trace, TraceReader};
 use disk::DiskLayers;
 use std::rc::Rc;
 use timely::PartialOrder;
@@ -394,11 +395,27 @@ impl RowSpine {
     }
 }
 
+impl RowSpine {
+    /// All batches, the oldest first.
+    pub fn batches(&self) -> impl Iterator<Item = &TraceBatch> {
+        self.disk
+            .batches()
+            .chain(self.layers.iter().flat_map(Layer::batches))
+    }
+
+    pub fn batches_with_updates(&self) -> Vec<TraceBatch> {
+        self.batches()
+            .filter(|batch| !batch.is_empty())
+            .cloned()
+            .collect()
+    }
+}
+
 impl TraceReader for RowSpine {
     type Time = T;
     type Batch = TraceBatch;
 
-    fn batches_through(&mut self, upper: AntichainRef<'_, T>) -> Option<Vec<TraceBatch>> {
+    fn spans_through(&mut self, upper: AntichainRef<'_, T>) -> Option<Vec<BatchSpan>> {
         if upper.less_equal(&T::minimum()) {
             return Some(vec![]);
         }
@@ -407,19 +424,16 @@ impl TraceReader for RowSpine {
             "batches before the physical frontier may have been merged"
         );
         let mut through = vec![];
-        self.map_batches(|batch| {
-            if batch.is_empty() {
-                return;
-            }
+        for batch in self.batches().filter(|batch| !batch.is_empty()) {
             if PartialOrder::less_equal(&batch.upper().borrow(), &upper) {
-                through.push(batch.clone());
+                through.push(batch.clone().into());
             } else {
                 assert!(
                     PartialOrder::less_equal(&upper, &batch.lower().borrow()),
                     "a batch lies on both sides of the frontier"
                 );
             }
-        });
+        }
         Some(through)
     }
 
@@ -452,11 +466,8 @@ impl TraceReader for RowSpine {
         self.physical.borrow()
     }
 
-    fn map_batches<F: FnMut(&TraceBatch)>(&self, f: F) {
-        self.disk
-            .batches()
-            .chain(self.layers.iter().flat_map(Layer::batches))
-            .for_each(f);
+    fn map_spans<F: FnMut(&BatchSpan)>(&self, mut f: F) {
+        self.batches().for_each(|batch| f(&batch.clone().into()));
     }
 }
 
@@ -484,7 +495,8 @@ impl Trace for RowSpine {
 
     fn set_exert_logic(&mut self, _: ExertionLogic) {}
 
-    fn insert(&mut self, batch: TraceBatch) {
+    fn insert(&mut self, span: BatchSpan) {
+        let batch = TraceBatch::from(span);
         assert!(batch.lower() != batch.upper(), "a batch covers some time");
         assert_eq!(
             batch.lower(),
@@ -499,7 +511,7 @@ impl Trace for RowSpine {
 
     fn close(&mut self) {
         if !self.upper.borrow().is_empty() {
-            self.insert(TraceBatch::empty(self.upper.clone(), Antichain::new()));
+            self.insert(BatchSpan::empty(self.upper.clone(), Antichain::new()));
         }
     }
 }
@@ -551,7 +563,7 @@ mod tests {
             };
             let batch = batch_of(&Vec::from_iter((0..rows).map(update)), time, time + 1);
             batches.push(batch.clone());
-            spine.insert(TraceBatch::Memory(batch));
+            spine.insert(TraceBatch::Memory(batch).into());
         }
         spine.set_physical_compaction(AntichainRef::new(&[2]));
         let mut updates_after = |skipped, since| {
@@ -594,7 +606,7 @@ mod tests {
                 });
                 let updates: Vec<KeyedUpdate> = updates.collect();
                 all.extend(updates.iter().cloned());
-                spine.insert(TraceBatch::Memory(batch_of(&updates, time, time + 1)));
+                spine.insert(TraceBatch::Memory(batch_of(&updates, time, time + 1)).into());
                 if next(4) == 0 {
                     since = time.saturating_sub(next(9)).max(since);
                     through = (time + 1 - next(2)).max(through);

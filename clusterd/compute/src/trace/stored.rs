@@ -14,7 +14,8 @@ use super::merged::{MergedRow, MergedRows};
 use crate::data::key::{Key, KeyRef};
 use crate::data::rows::Item;
 use crate::data::types::{T, WideDiff};
-use differential_dataflow::trace::{BatchReader, Description};
+use crate::trace::BatchReader;
+use differential_dataflow::trace::Description;
 use parts::{Compaction, Group, Result, Run, RunWriter, Scan, Store};
 use repr::{Row, RowRef};
 use std::sync::Arc;
@@ -61,8 +62,6 @@ impl StoredBatch {
 }
 
 impl BatchReader for StoredBatch {
-    type Time = T;
-
     fn len(&self) -> usize {
         self.len
     }

@@ -89,7 +89,7 @@ impl Registry {
         let (base, host, port) = self.base()?;
         let addresses = self.guard.addresses(&host, port).await?;
         // reqwest takes the provider of the process. If there is one already, it is the same.
-        drop(rustls::crypto::ring::default_provider().install_default());
+        drop(connect::tls::crypto_provider().install_default());
         let mut client = Client::builder()
             .resolve_to_addrs(&host, &addresses)
             .redirect(redirect::Policy::none())

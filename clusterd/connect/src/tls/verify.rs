@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
+use crate::tls::crypto_provider;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::ring::default_provider;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -85,7 +85,7 @@ pub(super) fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<Certificate<'a>, 
 }
 
 fn algorithms() -> WebPkiSupportedAlgorithms {
-    default_provider().signature_verification_algorithms
+    crypto_provider().signature_verification_algorithms
 }
 
 /// Verifies the signature of a handshake of TLS 1.2, with a certificate of any version.

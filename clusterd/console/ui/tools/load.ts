@@ -94,9 +94,9 @@ function summary(values: number[]): string {
   return `${median.toFixed(2)} (${least.toFixed(2)} to ${most.toFixed(2)})`;
 }
 
-const mixes = [];
+const mixes: { name: string; recordings: Recording[]; percent: number[]; p99: number[] }[] = [];
 for (const [name, pages] of Object.entries(MIXES)) {
-  mixes.push({ name, recordings: await record(pages), percent: [] as number[], p99: [] as number[] });
+  mixes.push({ name, recordings: await record(pages), percent: [], p99: [] });
 }
 for (let round = 0; round < ROUNDS; round++) {
   for (const { recordings, percent, p99 } of mixes) {

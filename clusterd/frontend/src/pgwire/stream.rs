@@ -208,7 +208,7 @@ mod tests {
     use super::*;
     use rcgen::{CertificateParams, DnType, KeyPair};
     use ring::digest::{SHA256, digest};
-    use rustls::crypto::ring::default_provider;
+
     use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName};
     use rustls::{ClientConfig, RootCertStore};
     use tls::{Files, Port, Tls};
@@ -218,7 +218,7 @@ mod tests {
 
     /// A certificate that is its own authority.
     fn certificate(name: &str) -> (KeyPair, rcgen::Certificate) {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
         let certificate = params.self_signed(&key).unwrap();
@@ -245,7 +245,7 @@ mod tests {
         roots.add(server.der().clone()).unwrap();
         let own_key = PrivatePkcs8KeyDer::from(client_key.serialize_der());
         let own: Vec<CertificateDer<'static>> = vec![client.der().clone()];
-        let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        let config = ClientConfig::builder_with_provider(tls::provider())
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_root_certificates(roots)

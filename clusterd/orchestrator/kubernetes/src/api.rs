@@ -52,6 +52,10 @@ impl Api {
         for certificate in CertificateDer::pem_slice_iter(authorities.as_bytes()) {
             roots.add(certificate?)?;
         }
+        #[expect(
+            deprecated,
+            reason = "the post-quantum provider, aws-lc-rs, would lengthen every first build"
+        )]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = rustls::ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?

@@ -188,11 +188,12 @@ impl FairQueues {
     pub fn is_queued(&self, of: ContentionKey) -> bool {
         let shared = &self.shared;
         let lingers = || {
-            let counted = shared.lingering_lookups.fetch_update(
-                Ordering::Relaxed,
-                Ordering::Relaxed,
-                |left| left.checked_sub(1),
-            );
+            let counted =
+                shared
+                    .lingering_lookups
+                    .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
+                        left.checked_sub(1)
+                    });
             counted.is_ok() && shared.lingering.load(Ordering::Relaxed) == of.0
         };
         self.is_busy() && (lingers() || shared.queues.lock().contains_key(&of))

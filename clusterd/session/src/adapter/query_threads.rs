@@ -28,7 +28,7 @@ impl QueryThreadLimiter {
     fn take(&self, wanted: usize) -> usize {
         let taken = |free: usize| Some(free - free.min(wanted));
         let order = Ordering::Relaxed;
-        match self.free.fetch_update(order, order, taken) {
+        match self.free.try_update(order, order, taken) {
             Ok(free) | Err(free) => free.min(wanted),
         }
     }

@@ -214,7 +214,7 @@ impl Entry {
         self.min_ns.fetch_min(ns, Relaxed);
         self.max_ns.fetch_max(ns, Relaxed);
         let add = |bits| Some((f64::from_bits(bits) + (ns as f64).powi(2)).to_bits());
-        let _ = self.squares.fetch_update(Relaxed, Relaxed, add);
+        let _ = self.squares.try_update(Relaxed, Relaxed, add);
         self.calls.fetch_add(1, Relaxed);
     }
 }

@@ -297,8 +297,7 @@ pub fn needs_read_point(statement: &Statement) -> bool {
         | Statement::Role(_)
         | Statement::External(_)
         | Statement::Ingest(_)
-        | Statement::CreateSink(_)
-        | Statement::InsertOverriding { .. } => true,
+        | Statement::CreateSink(_) => true,
         Statement::Show(show) => !matches!(
             show,
             syntax::ast::Show::Variable(_) | syntax::ast::Show::All

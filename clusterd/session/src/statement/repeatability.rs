@@ -66,7 +66,6 @@ pub fn is_write(statement: &Statement) -> bool {
     matches!(
         statement,
         Statement::Insert(_)
-            | Statement::InsertOverriding { .. }
             | Statement::Update(_)
             | Statement::Delete(_)
             | Statement::With(_)

@@ -219,7 +219,7 @@ async fn whoever_ends_the_stream_of_the_lane_ends_the_connection() {
 
 /// A client without a certificate, which would resume sessions and send early data if it could.
 fn nameless(credentials: &Credentials) -> ClientConfig {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = crate::quic::tls::provider();
     let mut bare = rustls::ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()

@@ -128,7 +128,7 @@ impl<'a> Values<'_, 'a> {
 }
 
 /// Values in slots; enough room for most blocks without allocating.
-type Slots<'a> = SmallVec<[Datum<'a>; 16]>;
+type Slots<'a> = SmallVec<Datum<'a>, 16>;
 
 impl MfpPlan {
     /// Prepares a block whose output is read value by value, with [`MfpPlan::with_values`].
@@ -372,7 +372,7 @@ impl MfpPlan {
             output.extend_row(row);
             return Ok(Some(Interval::ALWAYS));
         }
-        let mut copied: SmallVec<[RowRef<'a>; 8]> = SmallVec::new();
+        let mut copied: SmallVec<RowRef<'a>, 8> = SmallVec::new();
         self.walk_row(row.iter(), &mut slots, &mut copied);
         for expression in &self.late {
             let value = expression.eval(&self.ctx, &slots, arena)?;
@@ -409,7 +409,7 @@ impl MfpPlan {
         &self,
         mut datums: DatumIter<'a>,
         slots: &mut Slots<'a>,
-        copied: &mut SmallVec<[RowRef<'a>; 8]>,
+        copied: &mut SmallVec<RowRef<'a>, 8>,
     ) {
         for visit in &self.walk {
             datums.skip_n(visit.skip);

@@ -212,7 +212,7 @@ fn call<'a, C: Columns<'a> + ?Sized>(
             run(func, f, ctx, ty, &values, arena)
         }
         _ => {
-            let mut values: SmallVec<[Datum<'a>; 4]> = SmallVec::with_capacity(args.len());
+            let mut values: SmallVec<Datum<'a>, 4> = SmallVec::with_capacity(args.len());
             for arg in args {
                 values.push(arg.eval_in(ctx, columns, arena)?);
             }

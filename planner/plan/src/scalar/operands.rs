@@ -68,7 +68,7 @@ impl ScalarExpr {
 /// The inputs of a body: the columns around it, and its operands.
 struct Scope<'s, 'a, C: ?Sized> {
     operands: &'a [ScalarExpr],
-    values: SmallVec<[OnceCell<Result<Datum<'a>, SqlError>>; 2]>,
+    values: SmallVec<OnceCell<Result<Datum<'a>, SqlError>>, 2>,
     ctx: &'s EvalCtx,
     outer: &'s C,
     arena: &'a RowArena,

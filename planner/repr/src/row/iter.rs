@@ -360,7 +360,7 @@ impl<'a> DatumSink<'a> for Vec<Datum<'a>> {
     }
 }
 
-impl<'a, A: smallvec::Array<Item = Datum<'a>>> DatumSink<'a> for smallvec::SmallVec<A> {
+impl<'a, const N: usize> DatumSink<'a> for smallvec::SmallVec<Datum<'a>, N> {
     #[inline]
     fn push_slot(&mut self) -> &mut Datum<'a> {
         self.push(Datum::Null);

@@ -15,8 +15,8 @@ use repr::error::Cause;
 use repr::{Datum, SqlError, SqlState, SqlType};
 use syntax::ast::position;
 use syntax::ast::sql::{
-    BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Spanned, TrimWhereField,
-    UnaryOperator, Value, ValueWithSpan,
+    BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, InTarget, Spanned,
+    TrimWhereField, UnaryOperator, Value, ValueWithSpan,
 };
 use syntax::error::unsupported_feature;
 
@@ -48,15 +48,17 @@ pub(super) fn special(
             low,
             high,
         } => between(qcx, ctx, expr, *negated, low, high),
-        Expr::InList {
+        Expr::In {
             expr,
-            list,
+            target: InTarget::List(list),
             negated,
+            global: false,
         } => in_list(qcx, ctx, expr, list, *negated),
-        Expr::InSubquery {
+        Expr::In {
             expr,
-            subquery,
+            target: InTarget::Subquery(subquery),
             negated,
+            global: false,
         } => in_subquery(qcx, ctx, expr, subquery, *negated),
         Expr::Like {
             negated,

@@ -123,11 +123,14 @@ fn parameters(known: &[(&str, Values)], options: &[WithOption]) -> Result<Vec<St
 
 /// The parameters that CREATE TABLE gives in WITH.
 pub(crate) fn table_parameters(options: &[SqlOption]) -> Result<Option<Rule>, SqlError> {
+    let dotted = |name: &ObjectName| {
+        Vec::from_iter(name.0.iter().filter_map(|part| part.as_ident()).map(fold)).join(".")
+    };
     let mut given = vec![];
     for option in options {
         let (name, value) = match option {
-            SqlOption::Ident(name) => (fold(name), "true".to_owned()),
-            SqlOption::KeyValue { key, value } => (fold(key), text_of(value)),
+            SqlOption::Ident(name) => (dotted(name), "true".to_owned()),
+            SqlOption::KeyValue { key, value } => (dotted(key), text_of(value)),
             _ => return Err(unsupported_feature("these options of CREATE TABLE")),
         };
         // No table has OIDs, so this option changes nothing.

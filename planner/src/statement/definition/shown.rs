@@ -13,8 +13,8 @@ use catalog::Catalog;
 use plan::scalar::func::quote_literal;
 use repr::{GlobalId, RelationDesc, SqlType};
 use syntax::ast::sql::{
-    BinaryOperator, CastKind, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, UnaryOperator,
-    Value, ValueWithSpan,
+    BinaryOperator, CastKind, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, InTarget,
+    UnaryOperator, Value, ValueWithSpan,
 };
 use syntax::name::quote;
 use syntax::parse::fold;
@@ -211,10 +211,11 @@ impl DefinitionPrinter<'_> {
                 pattern,
                 escape_char: None,
             } => self.matched(inner, if *negated { "!~~*" } else { "~~*" }, pattern)?,
-            Expr::InList {
+            Expr::In {
                 expr: inner,
-                list,
+                target: InTarget::List(list),
                 negated,
+                global: false,
             } => self.in_list(inner, list, *negated)?,
             Expr::Cast {
                 kind: CastKind::Cast | CastKind::DoubleColon,

@@ -217,7 +217,14 @@ fn arbiters(target: &Target<'_>, on: Option<&ConflictTarget>) -> Result<Vec<usiz
                 SqlError::new(SqlState::UNDEFINED_OBJECT, message)
             })
         }
-        Some(ConflictTarget::Columns(idents)) => {
+        // The parser takes a target with WHERE apart before sqlparser sees it.
+        Some(ConflictTarget::Columns {
+            predicate: Some(_), ..
+        }) => Err(no_arbiter()),
+        Some(ConflictTarget::Columns {
+            columns: idents,
+            predicate: None,
+        }) => {
             let mut columns = BTreeSet::new();
             for ident in idents {
                 let name = fold(ident);

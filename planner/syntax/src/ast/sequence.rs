@@ -44,12 +44,3 @@ pub enum SequenceOption {
     /// `SEQUENCE NAME name`, which dumps have in identity columns.
     Name(ObjectName),
 }
-
-/// Which values the rows of an INSERT may have in identity columns: `OVERRIDING ... VALUE`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Overriding {
-    /// Use the values that the INSERT gives.
-    System,
-    /// Use the sequence, and ignore the values that the INSERT gives.
-    User,
-}

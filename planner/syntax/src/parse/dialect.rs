@@ -10,7 +10,7 @@ mod qualify;
 use super::lex::keyword;
 use operand::{opens_query, operand};
 use sqlparser::ast::AccessExpr;
-use sqlparser::ast::{BinaryOperator, ColumnOption, Expr, UnaryOperator};
+use sqlparser::ast::{BinaryOperator, ColumnOption, Expr, InTarget, UnaryOperator};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -255,6 +255,7 @@ impl Dialect for Postgres {
     as_the_library_says!(
         allow_extract_custom,
         allow_extract_single_quotes,
+        supports_add_column_if_not_exists,
         supports_aliased_function_args,
         supports_alter_column_type_using,
         supports_alter_user_as_alter_role,
@@ -265,6 +266,7 @@ impl Dialect for Postgres {
         supports_comment_optimizer_hint,
         supports_create_index_with_clause,
         supports_create_table_like_parenthesized,
+        supports_cte_materialization,
         supports_empty_projections,
         supports_exclude_constraint,
         supports_explain_with_utility_options,
@@ -283,7 +285,9 @@ impl Dialect for Postgres {
         supports_order_by_using_operator,
         supports_select_wildcard_with_alias,
         supports_set_names,
+        supports_sql_option_without_value,
         supports_string_escape_constant,
+        supports_tilde_like_match_operator,
         supports_xml_expressions,
     );
 }
@@ -369,18 +373,20 @@ fn in_list(parser: &mut Parser, left: &Expr) -> Result<Expr, ParserError> {
         Ok(query)
     })?;
     if let Some(subquery) = query {
-        return Ok(Expr::InSubquery {
+        return Ok(Expr::In {
             expr,
-            subquery,
+            target: InTarget::Subquery(subquery),
             negated,
+            global: false,
         });
     }
     let list = parser.parse_comma_separated(Parser::parse_expr)?;
     parser.expect_token(&Token::RParen)?;
-    Ok(Expr::InList {
+    Ok(Expr::In {
         expr,
-        list,
+        target: InTarget::List(list),
         negated,
+        global: false,
     })
 }
 

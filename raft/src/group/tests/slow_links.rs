@@ -33,7 +33,7 @@ impl Links {
         if has_entries
             && self
                 .appends_to_lose
-                .fetch_update(order, order, one_less)
+                .try_update(order, order, one_less)
                 .is_ok()
         {
             return Box::pin(std::future::pending());

@@ -5,8 +5,8 @@ use std::mem::take;
 use anyhow::Result;
 use sqlparser::ast::BinaryOperator::{self, And, Eq, Gt, GtEq, Lt, LtEq, Minus, Or, Plus};
 use sqlparser::ast::{
-    Expr, GroupByExpr, Ident, JoinConstraint, JoinOperator, Query, Select, SelectItem, SetExpr,
-    TableFactor, TableWithJoins,
+    Expr, GroupByExpr, Ident, InTarget, JoinConstraint, JoinOperator, Query, Select, SelectItem,
+    SetExpr, TableFactor, TableWithJoins,
 };
 use sqlparser::dialect::GenericDialect;
 use sqlparser::parser::Parser;
@@ -81,7 +81,10 @@ fn each_subquery(expr: &mut Expr, rule: Rule) {
     match expr {
         Expr::Subquery(subquery)
         | Expr::Exists { subquery, .. }
-        | Expr::InSubquery { subquery, .. } => each_select(subquery, rule),
+        | Expr::In {
+            target: InTarget::Subquery(subquery),
+            ..
+        } => each_select(subquery, rule),
         Expr::BinaryOp { left, right, .. } => {
             each_subquery(left, rule);
             each_subquery(right, rule);

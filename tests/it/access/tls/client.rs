@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 
 use harness::Target;
 use harness::certificates::AnyCertificate;
-use rustls::crypto::ring::default_provider;
+use harness::certificates::crypto_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
@@ -48,7 +48,7 @@ impl Tls {
         for root in CertificateDer::pem_slice_iter(pem.as_bytes()) {
             roots.add(root.expect("a certificate")).expect("a root");
         }
-        let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        let config = ClientConfig::builder_with_provider(Arc::new(crypto_provider()))
             .with_safe_default_protocol_versions()
             .expect("versions")
             .with_root_certificates(roots)
@@ -100,7 +100,7 @@ impl Tls {
         let key = PrivateKeyDer::from_pem_slice(pair.key.as_bytes()).expect("a key");
         let certificate = CertificateDer::from_pem_slice(pair.certificate.as_bytes());
         let chain = vec![certificate.expect("a certificate")];
-        let provider = default_provider();
+        let provider = crypto_provider();
         let own = rustls::sign::CertifiedKey::from_der(chain, key, &provider).expect("a pair");
         let mut tls = self.clone();
         tls.config.client_auth_cert_resolver = Arc::new(rustls::sign::SingleCertAndKey::from(own));

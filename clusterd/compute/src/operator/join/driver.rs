@@ -13,8 +13,8 @@ use crate::pace::{SchedulerHandle, Slice, Stall};
 use crate::trace::chunks::ChunkPairs;
 use crate::trace::footprint::Footprint;
 use crate::trace::resources::Resources;
-use crate::trace::{RowArranged, RowTrace, TraceBatch, batches_of};
-use differential_dataflow::trace::{BatchReader, TraceReader};
+use crate::trace::{BatchSpan, RowArranged, RowTrace, TraceBatch, batches_of};
+use differential_dataflow::trace::TraceReader;
 use fault_injection::Bug;
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -58,8 +58,8 @@ pub fn join<'s>(
         };
         move |frontiers| {
             for (side, input) in inputs.iter_mut().enumerate() {
-                input.for_each(|message, batches| {
-                    join.take(side, &Capabilities::retain(&message), batches)
+                input.for_each(|message, spans| {
+                    join.take(side, &Capabilities::retain(&message), spans)
                 });
             }
             join.inputs[0].allow_compaction(frontiers[1].frontier());
@@ -132,15 +132,15 @@ impl Input {
 }
 
 impl Join {
-    fn take(&mut self, fresh: usize, capability: &Capabilities, batches: &mut Vec<TraceBatch>) {
-        for batch in batches.drain(..) {
+    fn take(&mut self, fresh: usize, capability: &Capabilities, spans: &mut Vec<BatchSpan>) {
+        for span in spans.drain(..) {
             let taken = &mut self.inputs[fresh].taken;
             // An import also sends the batches that its trace had at the start.
-            if PartialOrder::less_equal(batch.upper(), taken) {
+            if PartialOrder::less_equal(span.upper(), taken) {
                 continue;
             }
-            taken.clone_from(batch.upper());
-            if !batch.is_empty() {
+            taken.clone_from(span.upper());
+            if let Some(batch) = span.inner {
                 let mut batches = [vec![batch], self.inputs[1 - fresh].taken_batches()];
                 batches.swap(0, fresh);
                 self.tasks.push_back(Task {

@@ -140,9 +140,9 @@ struct DistinctValues {
 #[derive(Default)]
 struct EqualValues {
     /// The rows of the trace, in order.
-    rows: SmallVec<[(Member, WideDiff); 4]>,
+    rows: SmallVec<(Member, WideDiff), 4>,
     /// The values that were last emitted, each with the arguments that it stood for.
-    output: SmallVec<[Member; 1]>,
+    output: SmallVec<Member, 1>,
 }
 
 /// A value, or NULL if the key has it, and the bits.
@@ -150,8 +150,8 @@ type Member = (Row, i32);
 
 impl EqualValues {
     /// For each argument, the least value that it has.
-    fn representatives(&self) -> SmallVec<[Member; 1]> {
-        let (mut output, mut taken) = (SmallVec::<[Member; 1]>::new(), 0);
+    fn representatives(&self) -> SmallVec<Member, 1> {
+        let (mut output, mut taken) = (SmallVec::<Member, 1>::new(), 0);
         for ((value, bits), _) in self.rows.iter().filter(|(_, count)| count.is_present()) {
             let first_of = bits & !taken;
             taken |= bits;

@@ -183,7 +183,7 @@ struct Extremes {
 
 #[derive(Default)]
 struct Group {
-    heads: SmallVec<[Head; 1]>,
+    heads: SmallVec<Head, 1>,
     last_output: LastOutput,
 }
 

@@ -10,6 +10,7 @@ use crate::data::error_row;
 use crate::data::shape::key_hash;
 use crate::data::types::{T, WideDiff};
 use crate::data::updates::MESSAGE_UPDATES;
+use crate::operator::message_time::MessageTime;
 use crate::operator::pieces::BYTES_PER_ROW;
 use crate::pace::{self, SchedulerHandle};
 use crate::trace::footprint::Footprint;

@@ -21,7 +21,7 @@ const BYTES_MAX: usize = 4 << 20;
 /// Updates in no order.
 #[derive(Default)]
 pub struct UpdateBuffer {
-    messages: SmallVec<[Updates; 1]>,
+    messages: SmallVec<Updates, 1>,
     len: usize,
     heap_bytes: usize,
 }
@@ -35,7 +35,7 @@ struct Columns<'a> {
     values: Vec<&'a [u8]>,
     value_bytes: usize,
     /// Times and differences. The last one stands for all further updates, too.
-    changes: SmallVec<[(T, WideDiff); 2]>,
+    changes: SmallVec<(T, WideDiff), 2>,
 }
 
 impl UpdateBuffer {

@@ -2,7 +2,8 @@
 
 use super::{SortedBatch, SortedCursor};
 use crate::data::types::T;
-use differential_dataflow::trace::{BatchReader, Description, Navigable};
+use crate::trace::BatchReader;
+use differential_dataflow::trace::{Description, Navigable};
 use std::ops::Deref;
 use std::sync::{Arc, Weak};
 
@@ -36,8 +37,6 @@ impl Deref for RowBatch {
 }
 
 impl BatchReader for RowBatch {
-    type Time = T;
-
     fn len(&self) -> usize {
         self.0.len()
     }

@@ -2,12 +2,13 @@
 
 use crate::data::types::{T, Update, Updates};
 use crate::pace::{Slice, Stall};
+use crate::trace::BatchReader;
 use crate::trace::batch::{NewCombiner, RunMerger, SortedBatch, UpdateBuffer, span};
 use crate::trace::budget::Usage;
 use crate::trace::job_queue::JobKind;
 use crate::trace::resources::{Job, Resources};
 use crate::trace::{RowBatch, TraceBatch, stored};
-use differential_dataflow::trace::{BatchReader, Description};
+use differential_dataflow::trace::Description;
 use std::mem::take;
 
 /// With fewer waiting updates than this, consolidation is not worth the effort.

@@ -6,11 +6,12 @@
 
 use crate::data::types::T;
 use crate::pace;
+use crate::trace::BatchReader;
 use crate::trace::budget::Account;
 use crate::trace::job_queue::JobKind;
 use crate::trace::resources::{Job, Resources};
 use crate::trace::{TraceBatch, stored};
-use differential_dataflow::trace::{BatchReader, Description};
+use differential_dataflow::trace::Description;
 use fault_injection::Bug;
 use timely::progress::Antichain;
 

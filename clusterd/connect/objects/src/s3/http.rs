@@ -43,7 +43,7 @@ impl Pinned {
             .await;
         let addresses = addresses.map_err(|error| Error::Address(Box::new(error)))?;
         // The client takes the provider of the process. An error means that there is one already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = connect::tls::crypto_provider().install_default();
         let mut builder = reqwest::Client::builder()
             .resolve_to_addrs(host, &addresses)
             .redirect(Policy::none())

@@ -30,7 +30,7 @@ const colourOf = (index: number) => `--line-${index % COLOURS}`;
 export function Chart(props: Props) {
   const { times, lines, format } = props;
   const host = useRef<HTMLDivElement>(null);
-  const plot = useRef<uPlot>();
+  const plot = useRef<uPlot>(null);
   const [pointed, setPointed] = useState<number | null>();
   const dark = useStore(isDark);
 

@@ -39,7 +39,7 @@ const completion = new Compartment();
 export function Editor(props: Props) {
   const { text, errorOffset } = props;
   const host = useRef<HTMLDivElement>(null);
-  const view = useRef<EditorView>();
+  const view = useRef<EditorView>(null);
   const latest = useRef(props);
   latest.current = props;
   const { rows: columns } = useWatch(columnNames);

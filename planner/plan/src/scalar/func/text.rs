@@ -15,7 +15,7 @@ use super::bytes::hash;
 use super::{EvalResult, FuncDef};
 use crate::effort::wanted;
 use crate::scalar::eval::EvalCtx;
-use repr::case::{lower, lower_char};
+use repr::case::{lower, lower_char, upper_char};
 use repr::short_bytes::find_either;
 use repr::{Datum, RowArena, SqlError, SqlState, SqlType};
 use std::collections::HashMap;
@@ -184,14 +184,6 @@ fn join<'a>(
         check_length(text.len())?;
     }
     Ok(Datum::String(arena.push_string(text)))
-}
-
-fn upper_char(c: char) -> char {
-    let mut upper = c.to_uppercase();
-    match (upper.next(), upper.next()) {
-        (Some(u), None) => u,
-        _ => c,
-    }
 }
 
 pub(super) fn upper(s: &str) -> String {

@@ -258,9 +258,7 @@ fn check_routine(session: &SessionView<'_>, function: &UserFunction) -> Result<(
 fn gives_rows(statement: &Statement) -> bool {
     match statement {
         Statement::Query(_) => true,
-        Statement::Insert(insert) | Statement::InsertOverriding { insert, .. } => {
-            insert.returning.is_some()
-        }
+        Statement::Insert(insert) => insert.returning.is_some(),
         Statement::Update(update) => update.returning.is_some(),
         Statement::Delete(delete) => delete.returning.is_some(),
         Statement::With(with) => gives_rows(&with.statement),

@@ -12,8 +12,8 @@ use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use catalog::{Column, Identity, Item, Sequence, SequenceOwner};
 use repr::{Datum, GlobalId, SqlError, SqlState, SqlType};
-use syntax::ast::sql::{ColumnDef, ColumnOption, DataType, GeneratedAs};
-use syntax::ast::{Overriding, SequenceOption, position};
+use syntax::ast::sql::{ColumnDef, ColumnOption, DataType, GeneratedAs, InsertOverriding};
+use syntax::ast::{SequenceOption, position};
 use syntax::name::Name;
 use syntax::parse::ddl::sequence::identity_options;
 
@@ -188,8 +188,8 @@ pub(crate) fn ignores_value(
 ) -> Result<bool, SqlError> {
     let identity = text::identity_of(scx.session.catalog, table.id, default);
     match (identity, scx.overriding) {
-        (None, _) | (Some(_), Some(Overriding::System)) => Ok(false),
-        (Some(_), Some(Overriding::User)) => Ok(true),
+        (None, _) | (Some(_), Some(InsertOverriding::System)) => Ok(false),
+        (Some(_), Some(InsertOverriding::User)) => Ok(true),
         (Some((_, Identity::ByDefault)), None) => Ok(false),
         (Some((_, Identity::Always)), None) => {
             let message = format!("cannot insert a non-DEFAULT value into column \"{column}\"");

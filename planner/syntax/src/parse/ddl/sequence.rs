@@ -1,16 +1,15 @@
 //! Sequences and identity columns.
 //!
-//! sqlparser wants the options of a sequence in one order, and knows no OVERRIDING. So both are
-//! read here.
+//! sqlparser wants the options of a sequence in one order, so they are read here.
 
 use crate::ast::{
-    AlterSequence, CreateSequence, ObjectKind, Overriding, Rename, SequenceChange, SequenceOption,
-    Statement, sql,
+    AlterSequence, CreateSequence, ObjectKind, Rename, SequenceChange, SequenceOption, Statement,
+    sql,
 };
 use crate::parse::{Parse, StatementParser};
 use sqlparser::ast::{ColumnOption, Expr, GeneratedAs, ObjectName, SequenceOptions, Value};
 use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::{Span, Token, TokenWithSpan, Word};
+use sqlparser::tokenizer::{Span, Token, Word};
 
 pub(super) fn create_sequence(
     parser: &mut StatementParser<'_>,
@@ -60,45 +59,6 @@ pub(super) fn alter_sequence(parser: &mut StatementParser<'_>) -> Parse<Statemen
         if_exists,
         change,
     }))
-}
-
-/// Takes `OVERRIDING {SYSTEM | USER} VALUE` out of the INSERT that comes next.
-pub(crate) fn take_overriding(parser: &mut StatementParser<'_>) -> Option<Overriding> {
-    let start = parser.sqlparser.index();
-    let (place, overriding) = find_overriding(&parser.tokens, start)?;
-    parser.tokens.drain(place);
-    parser.restart_at(start);
-    Some(overriding)
-}
-
-/// The tokens of an OVERRIDING clause: it stands before the rows, outside of parentheses.
-fn find_overriding(
-    tokens: &[TokenWithSpan],
-    start: usize,
-) -> Option<(std::ops::Range<usize>, Overriding)> {
-    let word = |n: usize| unquoted(&tokens.get(n)?.token);
-    let mut depth = 0usize;
-    for (n, token) in tokens.iter().enumerate().skip(start) {
-        match (&token.token, depth) {
-            (Token::LParen, _) => depth += 1,
-            (Token::RParen, _) => depth = depth.saturating_sub(1),
-            (Token::Word(_), 0) => match word(n)?.as_str() {
-                "VALUES" | "SELECT" | "WITH" | "TABLE" | "DEFAULT" => return None,
-                // A table may have this name.
-                "OVERRIDING" if word(n + 2).as_deref() == Some("VALUE") => {
-                    let overriding = match word(n + 1)?.as_str() {
-                        "SYSTEM" => Overriding::System,
-                        "USER" => Overriding::User,
-                        _ => return None,
-                    };
-                    return Some((n..n + 3, overriding));
-                }
-                _ => {}
-            },
-            (_, _) => {}
-        }
-    }
-    None
 }
 
 /// A word in upper case, or nothing that is a keyword if it is quoted.
@@ -255,13 +215,17 @@ fn as_library_option(
 /// The options of an identity column as sqlparser holds them.
 pub fn identity_options(options: &[SequenceOptions]) -> Vec<SequenceOption> {
     let number = |expr: &sql::Expr| expr.to_string();
-    let options = options.iter().map(|option| match option {
-        SequenceOptions::IncrementBy(by, _) => SequenceOption::Increment(number(by)),
-        SequenceOptions::MinValue(min) => SequenceOption::MinValue(min.as_ref().map(number)),
-        SequenceOptions::MaxValue(max) => SequenceOption::MaxValue(max.as_ref().map(number)),
-        SequenceOptions::StartWith(start, _) => SequenceOption::Start(number(start)),
-        SequenceOptions::Cache(cache) => SequenceOption::Cache(number(cache)),
-        SequenceOptions::Cycle(cycle) => SequenceOption::Cycle(*cycle),
+    let options = options.iter().filter_map(|option| {
+        Some(match option {
+            SequenceOptions::IncrementBy(by, _) => SequenceOption::Increment(number(by)),
+            SequenceOptions::MinValue(min) => SequenceOption::MinValue(min.as_ref().map(number)),
+            SequenceOptions::MaxValue(max) => SequenceOption::MaxValue(max.as_ref().map(number)),
+            SequenceOptions::StartWith(start, _) => SequenceOption::Start(number(start)),
+            SequenceOptions::Cache(cache) => SequenceOption::Cache(number(cache)),
+            SequenceOptions::Cycle(cycle) => SequenceOption::Cycle(*cycle),
+            // `identity_option` refuses these.
+            SequenceOptions::DataType(_) | SequenceOptions::OwnedBy(_) => return None,
+        })
     });
     options.collect()
 }

@@ -8,7 +8,7 @@ use super::{Program, Step, StepOutcome};
 use crate::operator::row_mfp::column::{Column, RowMask, rows_in};
 use plan::scalar::EvalCtx;
 use repr::{BLOCK_ROWS, Datum, RowArena};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// Prefixes of the names of the functions of times, which are quick for all short arguments.
 const QUICK_FUNCTIONS: [&str; 4] = ["cast_date_", "cast_timestamp", "date_", "timestamp"];
@@ -111,13 +111,13 @@ impl Step {
         }
     }
 
-    fn operands(&self) -> SmallVec<[usize; 4]> {
+    fn operands(&self) -> SmallVec<usize, 4> {
         match self {
-            Step::Arithmetic(_, x, y) => smallvec![*x, *y],
-            Step::Widen(_, x) => smallvec![*x],
+            Step::Arithmetic(_, x, y) => SmallVec::from([*x, *y]),
+            Step::Widen(_, x) => SmallVec::from([*x]),
             Step::Call(call) => call.args[..].into(),
             Step::Test(test) | Step::Compare(test) => test.operands().collect(),
-            Step::Choose { when, then, els } => smallvec![*when, *then, *els],
+            Step::Choose { when, then, els } => SmallVec::from([*when, *then, *els]),
             Step::Map(_) | Step::Case(..) | Step::Any(_) | Step::Filter(_) => {
                 unreachable!("the program suits blocks")
             }

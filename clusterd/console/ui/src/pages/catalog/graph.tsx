@@ -95,7 +95,12 @@ export function Graph({ centre, objects, statusOf }: { centre: string; objects: 
             </svg>
             {boxes.map(({ object, x, y }) => {
               const status = statusOf(object);
-              const style = { ...BOX, left: x - BOX.width / 2, top: y - BOX.height / 2 };
+              const style = {
+                width: `${BOX.width}px`,
+                height: `${BOX.height}px`,
+                left: `${x - BOX.width / 2}px`,
+                top: `${y - BOX.height / 2}px`,
+              };
               return (
                 <a
                   key={object.id}
