@@ -32,6 +32,7 @@ mod error;
 mod found;
 mod group;
 mod learners;
+mod log_syncs;
 mod machine;
 mod network;
 mod peers;

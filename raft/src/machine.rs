@@ -27,6 +27,7 @@ use crate::error::{GroupError, SnapshotError};
 use crate::group::GroupStatus;
 use crate::learners::parents::Parents;
 use crate::learners::usage::{LearnerUse, OwnUse};
+use crate::log_syncs::LogSyncs;
 use crate::read_index::ReadIndex;
 use crate::snapshot::{SnapshotDir, SnapshotFile};
 use crate::terms;
@@ -156,6 +157,7 @@ pub(crate) struct Shared {
     pub timeouts: Timeouts,
     /// Signalled when entries were added to the log.
     pub appended: Notify,
+    pub log_syncs: LogSyncs,
     /// The index up to which the log is to be purged, once no follower is being sent those entries.
     pub purge_to: AtomicU64,
     /// How long elections take on slow disks.
@@ -192,6 +194,7 @@ impl Shared {
             vote_wait: VoteWait::new(Duration::from_millis(shortest)),
             timeouts: Timeouts::new(&config),
             appended: Notify::new(),
+            log_syncs: LogSyncs::default(),
             purge_to: AtomicU64::new(0),
             snapshots: SnapshotDir::open(host.disk.clone(), &config.snapshot_dir)?,
             config,

@@ -156,7 +156,11 @@ impl Server {
         }
         let response = self.raft.append_entries(request).await.map_err(refused)?;
         let response = match response {
-            Ok(_) => sent.map_or(AppendAnswer::Success, |sent| self.appended(leader, sent)),
+            Ok(_) if let Some(sent) = sent => self.appended(leader, sent),
+            Ok(_) => {
+                self.shared.log_syncs.wait().await;
+                AppendAnswer::Success
+            }
             Err(AppendError::Conflict { log_id: _, hint: _ }) => AppendAnswer::Conflict,
             Err(AppendError::HigherVote(own)) => {
                 AppendAnswer::HigherVote(self.next_term(leader, own))

@@ -188,7 +188,11 @@ impl RaftLogStorage<Types> for GroupStore {
         // Other entries are rare and belong to elections. If the core task wrote them, openraft
         // would learn of it out of order with votes, and warn.
         let commands = entries.iter().all(|entry| entry.kind == EntryKind::Normal);
-        let done = Box::new(move |result| callback.io_completed(result));
+        let note_end = self.shared.log_syncs.begin();
+        let done = Box::new(move |result| {
+            callback.io_completed(result);
+            note_end();
+        });
         let inline = if bytes <= INLINE_BYTES_MAX && commands {
             self.shared.may_write()
         } else {

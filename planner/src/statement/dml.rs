@@ -625,7 +625,11 @@ pub(crate) fn update(
     update: &Update,
     params: &mut ParamTypes,
 ) -> Result<Plan, SqlError> {
-    if !update.order_by.is_empty() || update.limit.is_some() || update.output.is_some() {
+    if !update.order_by.is_empty()
+        || update.limit.is_some()
+        || update.output.is_some()
+        || update.on_cluster.is_some()
+    {
         return Err(unsupported_feature("this clause of UPDATE"));
     }
     let (target, alias) = dml_table(scx.session, &update.table, "update")?;
@@ -853,7 +857,11 @@ pub(super) fn delete(
     let ([table], true) = (from.as_slice(), delete.tables.is_empty()) else {
         return Err(unsupported_feature("DELETE from several tables"));
     };
-    if !delete.order_by.is_empty() || delete.limit.is_some() || delete.output.is_some() {
+    if !delete.order_by.is_empty()
+        || delete.limit.is_some()
+        || delete.output.is_some()
+        || delete.on_cluster.is_some()
+    {
         return Err(unsupported_feature("this clause of DELETE"));
     }
     let (target, alias) = dml_table(scx.session, table, "delete from")?;

@@ -208,7 +208,7 @@ impl AppendPipeline<'_> {
         sent.result(self.client.accept(sent, answer)?)
     }
 
-    /// Errors: the oldest request is lost, or the follower needs log that has to be purged.
+    /// Errors: the oldest request is lost or outdated, or the follower needs log that has to be purged.
     fn check_progress(&mut self) -> Result<(), RPCError<Types>> {
         let Client {
             shared,
@@ -228,6 +228,16 @@ impl AppendPipeline<'_> {
             return Err(self.fail_oldest(PeerError::Timeout));
         }
         let oldest = self.in_flight.front().expect("only a request is checked");
+        // openraft waits for the answers also after this node has ceased to lead, when no heartbeat shows a loss.
+        if shared.stopped.load(Ordering::Relaxed)
+            || shared.read_index.term() > oldest.sent.leader.leader_id.term
+        {
+            return Err(self.client.rpc_error(
+                RPCTypes::AppendEntries,
+                ANSWER_WITHIN,
+                PeerError::Timeout,
+            ));
+        }
         if oldest
             .parent
             .is_some_and(|parent| !parents::answers(shared, parent))

@@ -23,3 +23,17 @@ async fn a_leader_is_elected_and_stays_while_each_sync_outlasts_an_election() {
     }
     assert_eq!(three.nodes[&second].group.term(), term);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn an_append_that_waits_for_a_slow_sync_is_sent_once() {
+    let three = Three::new(config).await;
+    let leader = three.propose(command(0)).await;
+    three.converged().await;
+    three.sent.entries.store(0, Ordering::Relaxed);
+    for follower in (1..=3).filter(|node| *node != leader) {
+        three.disks[follower as usize - 1].set_sync_time(2 * SYNC_TIME);
+    }
+    // A small entry would be written by the task that also answers heartbeats.
+    three.propose(Bytes::from(vec![1; 10_000])).await;
+    assert_eq!(three.sent.entries.load(Ordering::Relaxed), 2);
+}
