@@ -13,6 +13,7 @@ mod resolve;
 #[cfg(test)]
 mod robust;
 pub(crate) mod table;
+pub(crate) mod text_search;
 mod window;
 
 pub use aggregate::{AggregateCall, is_aggregate, is_min_by, is_regression, plan_aggregate};
@@ -222,6 +223,7 @@ pub fn build(
     if signature.func == "timetz_zone" && !is_fixed_zone(&coerced[0]) {
         coerced.push(HirScalar::Unmaterializable(Unmaterializable::Now));
     }
+    text_search::complete(signature, &mut coerced);
     let expr = cast::call(signature.func, coerced, ret.clone())?;
     Ok(Typed::new(expr, ret))
 }

@@ -19,6 +19,7 @@ mod relational;
 mod signature;
 pub mod trigger;
 mod value_type;
+pub(crate) mod vector_trigger;
 
 use plan::routine::{Program, Variable};
 use repr::{GlobalId, RelationDesc};

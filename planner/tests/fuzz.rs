@@ -118,10 +118,30 @@ fn values_as_text() {
             "2020-07-01 10:00:00.125 Europe/Paris",
         ),
         (SqlType::Inet, "::ffff:10.0.0.1/120"),
+        (SqlType::TsVector, r"a:1A,2 'b''c\\':16383 é"),
+        (SqlType::TsQuery, "!(a:*AB | 'b c') <2> d & e <-> f"),
     ] {
         fuzz::run(Mutator::new(Unit::Token, [sample]), 1000, move |input| {
             let (text, arena) = (String::from_utf8_lossy(input), RowArena::new());
             parse_datum(&ty, &text, &FormatCtx::default(), &arena).is_ok()
         });
     }
+}
+
+#[test]
+fn documents_and_searches() {
+    let samples = [
+        "The well-known café, v1.2.3 -1.5e3 http://a.example.com:80/b?c me@example.org ~/a/../b.txt",
+        r#"<a href="x\">">b</a> &amp; &#x41; <!-- c --> <script>d</script>"#,
+        r#""fat cats" or -rats"#,
+        "'fat cats' & (the <-> dogs:*A | !mice)",
+    ];
+    let english = plan::scalar::func::configuration_named("english").expect("a configuration");
+    fuzz::run(Mutator::new(Unit::Token, samples), 3000, move |input| {
+        let text = String::from_utf8_lossy(input).replace('\0', "");
+        _ = text_search::Document::vector_of(english, &text);
+        _ = text_search::trigram::of_pattern(&text);
+        text_search::query::from_web_search(english, &text).expect("no search is wrong");
+        text_search::query::from_syntax(english, &text).is_ok()
+    });
 }

@@ -65,6 +65,7 @@ const PURE: &[&str] = &[
     "sort_key",
     "parts",
     "repr",
+    "text_search",
     "plan",
     "batch_executor",
     "catalog",

@@ -4,5 +4,6 @@ mod inet;
 mod json;
 mod level_2_types;
 mod numerics;
+mod text_search;
 mod types;
 mod user_types;

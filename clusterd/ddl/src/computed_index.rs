@@ -15,7 +15,7 @@ use plan::{ComputedIndex, ScalarExpr};
 use planner::mir::level::scalar_at_level;
 use planner::statement::ddl::rules::predicate_of;
 use planner::statement::plan_stored_expr;
-use repr::{Feature, GlobalId, SqlType};
+use repr::{Feature, GlobalId};
 use state::command::CatalogOp;
 
 /// Each log entry that names the tree of an index repeats its expressions.
@@ -77,14 +77,13 @@ fn plan(catalog: &Catalog, id: GlobalId, index: &Index) -> Option<Vec<ComputedIn
         None => plan_expr(&key.sql),
     });
     let key: Vec<ScalarExpr> = key.collect::<Option<_>>()?;
-    let is_inverted = |part: &ScalarExpr| {
-        catalog.rules.is_gin(index.on, id)
-            && matches!(part.typ(&types).ty, SqlType::Jsonb | SqlType::Array(_))
-    };
-    let inverted = key.iter().filter(|part| is_inverted(part));
-    let inverted = inverted.map(|of| ComputedIndex::inverted(of.clone(), filter.clone(), &types));
-    let mut all = Vec::from_iter(inverted);
-    let ordered = Vec::from_iter(key.into_iter().take_while(|part| !is_inverted(part)));
+    let is_inverted =
+        |place: &usize| catalog.is_inverted(index.on, id, (*place, &key[*place].typ(&types).ty));
+    let inverted = (0..key.len()).filter(is_inverted);
+    let mut all = Vec::from_iter(
+        inverted.map(|place| ComputedIndex::inverted(key[place].clone(), filter.clone(), &types)),
+    );
+    let ordered = key[..(0..key.len()).find(is_inverted).unwrap_or(key.len())].to_vec();
     all.extend((!ordered.is_empty()).then(|| ComputedIndex::ordered(ordered, filter, &types)));
     let is_small = repr::codec::encode(0, &all).len() <= ENCODED_BYTES_MAX;
     (is_small && repr::codec::decodes_within(LEVELS_AROUND, &all)).then_some(all)

@@ -57,6 +57,9 @@ enum Kind {
     },
     /// One of these words: pairs of an accepted value and its canonical form.
     Words(&'static [(&'static str, &'static str)]),
+    /// A number from 0 to 1.
+    Fraction,
+    SearchConfiguration,
     TimeZone,
     DateStyle,
     Encoding,
@@ -133,7 +136,6 @@ static ACCEPTED: &[SettingDef] = &[
     accepted("deadlock_timeout", "1s"),
     accepted("default_statistics_target", "100"),
     accepted("default_tablespace", ""),
-    accepted("default_text_search_config", "pg_catalog.simple"),
     accepted("default_toast_compression", "pglz"),
     switch("default_transaction_deferrable", "off"),
     switch("default_with_oids", "off"),
@@ -399,6 +401,13 @@ static SETTINGS: &[SettingDef] = &[
         "Accepted for compatibility."
     ),
     setting!(
+        "default_text_search_config",
+        "pg_catalog.english",
+        Kind::SearchConfiguration,
+        false,
+        "Sets the configuration of text search functions that are called without one."
+    ),
+    setting!(
         "default_transaction_isolation",
         READ_COMMITTED,
         Kind::Words(ISOLATION),
@@ -515,6 +524,27 @@ static SETTINGS: &[SettingDef] = &[
         Kind::ReadOnly,
         true,
         "For tools for Materialize: the oldest version that dbt-materialize accepts."
+    ),
+    setting!(
+        "pg_trgm.similarity_threshold",
+        "0.3",
+        Kind::Fraction,
+        false,
+        "Sets the least similarity for the operator `%`."
+    ),
+    setting!(
+        "pg_trgm.strict_word_similarity_threshold",
+        "0.5",
+        Kind::Fraction,
+        false,
+        "Sets the least similarity for the operators `<<%` and `%>>`."
+    ),
+    setting!(
+        "pg_trgm.word_similarity_threshold",
+        "0.6",
+        Kind::Fraction,
+        false,
+        "Sets the least similarity for the operators `<%` and `%>`."
     ),
     setting!(
         "real_time_recency",
@@ -1420,7 +1450,7 @@ fn similar(name: &str) -> Option<&'static str> {
 
 /// Whether this is the name of a custom setting, such as `myapp.user_id`.
 fn is_custom(name: &str) -> bool {
-    name.contains('.') && !name.starts_with("clusterd.")
+    name.contains('.') && !name.starts_with("clusterd.") && builtin(name).is_none()
 }
 
 /// The name of a custom setting in lower case; `None` for a built-in setting.
@@ -1522,6 +1552,15 @@ impl SettingDef {
                     error.with_hint(format!("Available values: {}.", names.join(", ")))
                 })
             }
+            Kind::Fraction => {
+                let number = value.trim().parse::<f64>().ok().filter(|n| (0.0..=1.0).contains(n));
+                number.map(|n| n.to_string()).ok_or_else(|| self.invalid(value).with_hint("Give a number from 0 to 1."))
+            }
+            Kind::SearchConfiguration => match plan::scalar::func::configuration_named(value) {
+                Ok(configuration) => Ok(format!("pg_catalog.{}", configuration.name())),
+                // Earlier releases accept every name. As in PostgreSQL, the first use of an unknown one fails.
+                Err(_) => Ok(value.to_owned()),
+            },
             Kind::TimeZone => check_time_zone(value).ok_or_else(|| self.invalid(value)),
             Kind::DateStyle => check_date_style(value, current).map_err(|why| self.invalid(value).with_detail(why)),
             Kind::Encoding => match Encoding::by_name(value) {

@@ -12,6 +12,7 @@ use catalog::{Catalog, ItemKind, Schema};
 use declaration::Declaration;
 use plan::scalar::EvalCtx;
 use plan::scalar::catalog_fns::{CatalogFns, FunctionPart, PrivilegeOf, RegKind, Visible};
+use plan::scalar::func::{configuration_named, dictionary_named};
 use planner::builtin::{by_id, lookup, schema_oid};
 use planner::names::{PathEntry, search_entries};
 use planner::session::{MZ_CATALOG, NoSettings, PG_CATALOG, PG_TEMP, SessionView, Settings};
@@ -24,6 +25,7 @@ use std::sync::{Arc, OnceLock};
 use syntax::ast::sql;
 use syntax::name::{invalid_name, quote, split_name};
 use syntax::parse::ddl::function::parse_function_name;
+use text_search::{Configuration, Dictionary};
 
 /// PostgreSQL's OID of a type that nothing has here. PostgREST compares parameter types with it.
 const XML: u32 = 142;
@@ -358,6 +360,8 @@ impl CatalogFns for CatalogFunctions {
                 SqlState::UNDEFINED_FUNCTION,
                 format!("operator does not exist: {name}"),
             )),
+            RegKind::Configuration => configuration_named(name).map(Configuration::oid),
+            RegKind::Dictionary => dictionary_named(name).map(Dictionary::oid),
             RegKind::Collation => {
                 let wanted = unqualified(name)?;
                 let found = COLLATIONS.iter().find(|(_, n)| **n == wanted);
@@ -415,6 +419,8 @@ impl CatalogFns for CatalogFunctions {
             }
             RegKind::Role => self.role_name(id).map(|name| quote(&name)),
             RegKind::Oper | RegKind::Operator => None,
+            RegKind::Configuration => Some(Configuration::by_oid(id).ok()?.name().to_owned()),
+            RegKind::Dictionary => Dictionary::by_oid(id).map(Dictionary::name),
             RegKind::Collation => COLLATIONS
                 .iter()
                 .find(|(c, _)| *c == id)

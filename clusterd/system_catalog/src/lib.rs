@@ -38,6 +38,7 @@ pub mod size;
 mod sql_text;
 pub mod table;
 mod terraform;
+mod text_search;
 mod trigger;
 mod type_info;
 mod usage;
@@ -185,6 +186,9 @@ fn pg_catalog(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) {
         "pg_cast" => operator::pg_cast(table),
         "pg_collation" => type_info::pg_collation(table),
         "pg_am" => type_info::pg_am(table),
+        name if name.starts_with("pg_ts_") && ctx.catalog.level.has(repr::Feature::TextSearch) => {
+            text_search::fill(name, table)
+        }
         "pg_language" => type_info::pg_language(table),
         "pg_proc" => {
             proc::pg_proc(table);

@@ -5,7 +5,7 @@ use super::constraint::Dependency;
 use super::object::oid;
 use super::table::{Table, attribute_number, vector};
 use catalog::rules::Deferral;
-use catalog::triggers::{Enabled, Event, Timing, Trigger};
+use catalog::triggers::{BuiltinTrigger, Enabled, Event, Timing, Trigger};
 use catalog::{Item, Schema, Subject};
 use plan::scalar::func::quote_literal;
 use planner::signature::full_name;
@@ -251,7 +251,10 @@ impl<'a> Listed<'a> {
         );
         format!(
             "EXECUTE FUNCTION {}({})",
-            function.unwrap_or_default(),
+            function
+                .as_deref()
+                .or(self.trigger.builtin().map(BuiltinTrigger::name))
+                .unwrap_or_default(),
             arguments.join(", ")
         )
     }

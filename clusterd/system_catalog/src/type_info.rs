@@ -233,6 +233,8 @@ const OPERATOR_FAMILIES: &[(u32, &str)] = &[
     (12510, "citext_ops"),
     (2968, "uuid_ops"),
     (4033, "jsonb_ops"),
+    (3626, "tsvector_ops"),
+    (3683, "tsquery_ops"),
     (2994, "record_ops"),
     (ENUM_CLASS.1, "enum_ops"),
 ];

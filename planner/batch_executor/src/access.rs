@@ -13,15 +13,16 @@
 //! another node are not counted, because that would take a round trip; their rows are guessed from
 //! their shape.
 
-use super::expressions::{as_call, conditions, peeled, reads_only};
+use super::expressions::{as_call, conditions, reads_only};
 use super::pipeline::{Pipeline, Source};
-use super::relations::{Index, IndexKind, Next, OpenIndex, OpenedIndex, RowSink, Search};
+use super::relations::{Index, IndexKind, Next, OpenIndex, OpenedIndex, RowSink};
+use super::search::{OwnedSearch, SearchCondition};
 use super::spans::{OuterRow, Span, SpanFinder, Spans, implies};
 use super::{AccessPlanner, PathChoice, Query};
 use plan::mfp::{Mfp, MfpPlan, MfpScratch};
 use plan::mir::{Id, Mir};
 use plan::scalar::ScalarExpr;
-use repr::{ColumnType, Datum, GlobalId, Row, RowPacker, SqlError};
+use repr::{ColumnType, GlobalId, Row, RowPacker, SqlError};
 use std::collections::BTreeMap;
 
 /// The cost of a row that is read where an index says: it is seldom in a cache.
@@ -98,46 +99,6 @@ pub(super) struct IndexSpans<'q> {
     pub index: usize,
     pub by: Box<dyn OpenIndex + 'q>,
     pub spans: Vec<Span>,
-}
-
-/// Makes a [`Search`] of a value that is not NULL.
-pub(super) type SearchFor = fn(Datum<'_>) -> Search<'_>;
-
-/// The search that a condition is for an inverted index on `part`, and the expression of its value.
-pub(super) fn search_of<'e>(
-    condition: &'e ScalarExpr,
-    part: &ScalarExpr,
-) -> Option<(SearchFor, &'e ScalarExpr)> {
-    let ScalarExpr::Call { func, args, .. } = condition else {
-        return None;
-    };
-    let (func, value) = match &args[..] {
-        [left, right] if peeled(left) == peeled(part) => (*func, right),
-        [left, right] if peeled(right) == peeled(part) => (func.commuted()?, left),
-        _ => return None,
-    };
-    let search: SearchFor = match func.name() {
-        "jsonb_contains" | "arraycontains" => |value| Search::Contains(value),
-        "arrayoverlap" => |value| Search::Overlaps(value),
-        "jsonb_exists" => |value| Search::HasKey(value.unwrap_str()),
-        _ => return None,
-    };
-    Some((search, value))
-}
-
-/// A [`Search`] for the only value of a row.
-pub(super) struct OwnedSearch(SearchFor, Row);
-
-impl OwnedSearch {
-    fn of(condition: &ScalarExpr, part: &ScalarExpr) -> Option<OwnedSearch> {
-        let (search, value) = search_of(condition, part)?;
-        let value = value.as_literal().filter(|value| !value.is_null())?;
-        Some(OwnedSearch(search, Row::pack_slice(&[value])))
-    }
-
-    fn get(&self) -> Search<'_> {
-        (self.0)(self.1.column(0))
-    }
 }
 
 impl<'q> Access<'q> {
@@ -521,7 +482,7 @@ impl<'q> AccessPlanner<'q> {
     ) -> Result<Option<Access<'q>>, SqlError> {
         let mut best = None;
         let searches = conditions.iter();
-        for search in searches.filter_map(|of| OwnedSearch::of(of, &index.key[0])) {
+        for search in searches.filter_map(|of| SearchCondition::of(of, &index.key[0])?.constant()) {
             let OpenedIndex::Local(by) = self.env.relations.open(id, at)? else {
                 break;
             };

@@ -57,6 +57,7 @@ mod remote;
 mod restriction;
 mod running;
 mod scope;
+mod search;
 mod side;
 mod sideways;
 mod spans;

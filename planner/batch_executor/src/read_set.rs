@@ -12,7 +12,11 @@
 //! A range without a leading value would have the new rows of all users. So it is narrowed to the rows that
 //! have the values which the filters ask for. The key of a partial index begins with its conditions.
 //!
+//! A text search reads the rows that have certain [`lexemes`].
+//!
 //! Counts and samples are not recorded, because they decide only how the result is computed.
+
+mod lexemes;
 
 use crate::access::Stored;
 use crate::constants::with_constants_folded;
@@ -47,6 +51,8 @@ pub struct KeyRange {
     /// Only the parts for which an end of the span has a value.
     key: Arc<[ScalarExpr]>,
     span: Span,
+    /// The first part is a vector, and its value in the span one of the vector's [`lexemes`].
+    is_of_lexeme: bool,
 }
 
 impl KeyRange {
@@ -60,6 +66,7 @@ impl KeyRange {
         KeyRange {
             key: key[..parts].into(),
             span,
+            is_of_lexeme: false,
         }
     }
 
@@ -78,11 +85,15 @@ impl KeyRange {
             start: edge(&self.span.start),
             end: edge(&self.span.end),
         };
-        KeyRange::new(&[other.equal_parts(), &self.key].concat(), span)
+        KeyRange {
+            is_of_lexeme: other.is_of_lexeme,
+            ..KeyRange::new(&[other.equal_parts(), &self.key].concat(), span)
+        }
     }
 
-    pub(super) fn key(&self) -> &[ScalarExpr] {
-        &self.key
+    /// The parts of the key that an ordered index could serve.
+    pub(super) fn ordered_parts(&self) -> &[ScalarExpr] {
+        &self.key[usize::from(self.is_of_lexeme)..]
     }
 
     /// Drops its own copy of the key, if that equals this one.
@@ -104,21 +115,47 @@ impl KeyRange {
 
     /// A row whose key cannot be computed lies in every range.
     pub fn contains(&self, row: &Row) -> bool {
-        KeyRange::with_key(&self.key, row, |key| self.span.contains(key)).unwrap_or(true)
+        let contains = |key: &mut [Datum<'_>]| {
+            if let [Datum::TsVector(vector), ..] = *key
+                && let Some(value) = self.equal_values().next().filter(|_| self.is_of_lexeme)
+            {
+                let key = Vec::from_iter([value].into_iter().chain(key[1..].iter().copied()));
+                return lexemes::stands_for(vector, value) && self.span.contains(&key);
+            }
+            self.span.contains(key)
+        };
+        KeyRange::with_key(&self.key, row, contains).unwrap_or(true)
     }
 
-    /// Calls `f` with the values that these parts have for a row. `None` if one of them fails.
-    pub fn with_key<T>(
+    /// Calls `f` with each list of values by which a row can lie in a range with these equal parts. `None`
+    /// if a part fails.
+    pub fn each_key(
         parts: &[ScalarExpr],
         row: &Row,
-        f: impl FnOnce(&[Datum<'_>]) -> T,
+        mut f: impl FnMut(&[Datum<'_>]),
+    ) -> Option<()> {
+        KeyRange::with_key(parts, row, |key| {
+            f(key);
+            if let [Datum::TsVector(vector), ..] = *key {
+                for value in lexemes::values_of(vector) {
+                    key[0] = value;
+                    f(key);
+                }
+            }
+        })
+    }
+
+    fn with_key<T>(
+        parts: &[ScalarExpr],
+        row: &Row,
+        f: impl FnOnce(&mut [Datum<'_>]) -> T,
     ) -> Option<T> {
         let arena = RowArena::new();
         let values = parts.iter().map(|part| match part.as_column() {
             Some(column) => Some(row.column(column)),
             None => plan::guarded(|| part.eval(&EvalCtx::default(), &row.unpack(), &arena)).ok(),
         });
-        Some(f(&values.collect::<Option<Vec<_>>>()?))
+        Some(f(&mut values.collect::<Option<Vec<_>>>()?))
     }
 }
 
@@ -130,7 +167,14 @@ pub fn filtered_ranges(plan: &Mir, id: GlobalId, ctx: &EvalCtx) -> Vec<KeyRange>
         match Stored::of(base) {
             Some(stored) if stored.id == id => {
                 let block = with_constants_folded(Mfp::extract_from(plan).0, ctx);
-                ranges.extend(ranges_of_filter(&conditions(&block), stored.types));
+                let conditions = conditions(&block);
+                let by_columns = ranges_of_filter(&conditions, stored.types);
+                match lexemes::ranges_of_conditions(&conditions) {
+                    Some(by_lexemes) if by_lexemes.len() * by_columns.len() <= RANGES_MAX => {
+                        ranges.extend(each_within(&by_columns, &by_lexemes));
+                    }
+                    Some(_) | None => ranges.extend(by_columns),
+                }
             }
             Some(_) => {}
             None => waiting.extend(base.children()),
@@ -141,6 +185,16 @@ pub fn filtered_ranges(plan: &Mir, id: GlobalId, ctx: &EvalCtx) -> Vec<KeyRange>
     } else {
         ranges
     }
+}
+
+/// Each of the ranges, narrowed to the equal values of each of the others.
+fn each_within<'a>(
+    ranges: &'a [KeyRange],
+    others: &'a [KeyRange],
+) -> impl Iterator<Item = KeyRange> {
+    ranges
+        .iter()
+        .flat_map(|range| others.iter().map(|other| range.within(other)))
 }
 
 /// The spans of an imagined index, whose first columns are those that are compared for equality.
@@ -235,10 +289,7 @@ impl<'r> ReadRecorder<'r> {
                 let filtered = filtered_ranges(plan, id, self.ctx);
                 if filtered.len() <= NARROWING_VALUES_MAX && !filtered.iter().any(is_wide) {
                     let wide = Vec::from_iter(ranges.extract_if(.., |range| is_wide(range)));
-                    ranges.extend(
-                        wide.iter()
-                            .flat_map(|range| filtered.iter().map(|of| range.within(of))),
-                    );
+                    ranges.extend(each_within(&wide, &filtered));
                 }
             }
             (id, ranges)
@@ -431,8 +482,20 @@ impl OpenIndex for RecordedIndex<'_> {
     }
 
     fn search(&self, search: Search<'_>, sink: RowSink<'_>) -> Result<Next, SqlError> {
-        self.reads
-            .note(self.id, None, self.count_search(search)?.unwrap_or(0));
+        let by_lexemes = match search {
+            Search::Matches(query) => lexemes::ranges_of_query(&self.key[0], query),
+            _ => None,
+        };
+        let rows = self.count_search(search)?.unwrap_or(0);
+        match by_lexemes {
+            Some(ranges) => {
+                self.reads.rows.fetch_add(rows, Ordering::Relaxed);
+                ranges
+                    .into_iter()
+                    .for_each(|range| self.reads.note(self.id, Some(range), 0));
+            }
+            None => self.reads.note(self.id, None, rows),
+        }
         self.by.search(search, &mut |row, diff| {
             note_row(self.window, self.id, row);
             sink(row, diff)

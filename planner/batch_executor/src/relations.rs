@@ -197,15 +197,21 @@ pub enum OpenedIndex<'a> {
     Unavailable,
 }
 
-/// A condition on a jsonb value or an array that an inverted index serves.
+/// A condition that an inverted index serves.
 #[derive(Clone, Copy, Debug)]
 pub enum Search<'a> {
-    /// `@>`
+    /// `@>`, or `=` of texts
     Contains(Datum<'a>),
     /// `&&`
     Overlaps(Datum<'a>),
     /// `?`
     HasKey(&'a str),
+    /// `@@`
+    Matches(repr::search::TsQueryRef<'a>),
+    /// LIKE or ILIKE
+    Like(&'a str),
+    /// The key has at least this share of the trigrams of a text.
+    Similar(&'a str, f64),
 }
 
 /// An index to be read. It shows rows of the relation, each distinct row once.

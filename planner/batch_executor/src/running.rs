@@ -178,6 +178,8 @@ fn is_exact(value: Datum<'_>) -> bool {
             | Datum::Float64(_)
             | Datum::Interval(_)
             | Datum::Citext(_)
+            | Datum::TsVector(_)
+            | Datum::TsQuery(_)
             | Datum::Array(_)
             | Datum::Record(_)
             | Datum::Jsonb(_)

@@ -29,7 +29,7 @@ pub fn wanted_index(plan: &Mir, id: GlobalId, ctx: &EvalCtx) -> Vec<usize> {
         _ => {}
     });
     let ranges = filtered_ranges(plan, id, ctx);
-    let filtered = ranges.iter().flat_map(|range| range.key());
+    let filtered = ranges.iter().flat_map(|range| range.ordered_parts());
     let mut columns = Vec::from_iter(filtered.filter_map(ScalarExpr::as_column));
     if columns.is_empty() {
         columns.extend(joined.first());

@@ -19,6 +19,7 @@ pub mod comment;
 pub mod external;
 pub mod functions;
 pub mod grants;
+mod inverted;
 pub mod item;
 mod items;
 pub mod lock_mode;

@@ -71,8 +71,7 @@ pub enum Attribute {
     /// level 1 on.
     Upstream(UpstreamTable),
     /// The expressions and the WHERE clause of an index, in the form that the table engine
-    /// evaluates. A GIN index has one for each of its arrays and `jsonb` values. From feature level
-    /// 3 on.
+    /// evaluates. An index has one for each of its inverted keys. From feature level 3 on.
     Computed(Arc<ComputedIndex>),
     /// An index has an arrangement only while a maintained view reads that. From feature level 3 on.
     ArrangedOnDemand,
@@ -349,12 +348,6 @@ impl Rules {
         self.of(table).iter().find_map(Rule::as_ttl)
     }
 
-    /// Whether an index of a table was declared with `USING gin`.
-    pub fn is_gin(&self, table: GlobalId, index: GlobalId) -> bool {
-        self.index_attributes(table, index)
-            .any(|with| matches!(with, Attribute::Method(method) if method == "gin"))
-    }
-
     /// The [planned expressions](Attribute::Computed) of an index of a table.
     pub fn computed_of(
         &self,
@@ -374,7 +367,7 @@ impl Rules {
             .any(|with| *with == Attribute::ArrangedOnDemand)
     }
 
-    fn index_attributes(
+    pub(crate) fn index_attributes(
         &self,
         table: GlobalId,
         index: GlobalId,

@@ -29,6 +29,33 @@ pub struct Trigger {
     pub enabled: Enabled,
 }
 
+/// A trigger function of pg_catalog. Its id is PostgreSQL's OID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BuiltinTrigger {
+    /// Computes a `tsvector` column from text columns, by the configuration that an argument names.
+    UpdateVector = 3752,
+    /// The same by the configuration in a column.
+    UpdateVectorByColumn = 3753,
+}
+
+impl BuiltinTrigger {
+    pub const ALL: [BuiltinTrigger; 2] = [
+        BuiltinTrigger::UpdateVector,
+        BuiltinTrigger::UpdateVectorByColumn,
+    ];
+
+    pub fn id(self) -> GlobalId {
+        GlobalId(self as u64)
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            BuiltinTrigger::UpdateVector => "tsvector_update_trigger",
+            BuiltinTrigger::UpdateVectorByColumn => "tsvector_update_trigger_column",
+        }
+    }
+}
+
 /// Append only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Timing {
@@ -87,6 +114,12 @@ impl Event {
 }
 
 impl Trigger {
+    pub fn builtin(&self) -> Option<BuiltinTrigger> {
+        BuiltinTrigger::ALL
+            .into_iter()
+            .find(|of| of.id() == self.function)
+    }
+
     pub fn level(&self) -> &'static str {
         if self.is_for_rows { "ROW" } else { "STATEMENT" }
     }

@@ -55,7 +55,7 @@ impl ComputedIndex {
         }
     }
 
-    /// The same rows by the parts of an array or a `jsonb` value.
+    /// The same rows by the parts of a value, such as the elements of an array.
     pub fn inverted(value: ScalarExpr, filter: Vec<ScalarExpr>, types: &[ColumnType]) -> Self {
         ComputedIndex {
             is_inverted: true,
@@ -149,6 +149,7 @@ fn is_of_type(value: Datum<'_>, ty: &SqlType) -> bool {
         (SqlType::TimestampTz(_), _) => matches!(value, Datum::TimestampTz(_)),
         (SqlType::Uuid, _) => matches!(value, Datum::Uuid(_)),
         (SqlType::Jsonb, _) => matches!(value, Datum::Jsonb(_)),
+        (SqlType::TsVector, _) => matches!(value, Datum::TsVector(_)),
         (SqlType::Enum(_), _) => matches!(value, Datum::Enum(_)),
         (SqlType::Array(_), _) => matches!(value, Datum::Array(_)),
         (_, _) => true,

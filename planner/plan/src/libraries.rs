@@ -19,6 +19,7 @@ pub enum Library {
     Math,
     TimeZones,
     Unicode,
+    Stemmers,
 }
 
 impl Library {
@@ -33,6 +34,7 @@ impl Library {
             Library::Math => &MATH,
             Library::TimeZones => &ZONES,
             Library::Unicode => &UNICODE,
+            Library::Stemmers => text_search::LIBRARY_VERSIONS,
         }
     }
 }
@@ -83,6 +85,8 @@ impl UsedLibraries {
                     .extend(func.uses_time_zones(ty).then_some(Library::TimeZones));
                 self.0
                     .extend(func.uses_unicode_tables().then_some(Library::Unicode));
+                self.0
+                    .extend(func.stems_words().then_some(Library::Stemmers));
             }
         });
     }
@@ -92,6 +96,7 @@ impl UsedLibraries {
             TableFunc::GenerateSeriesTimestampTz => self.0.extend([Library::TimeZones]),
             TableFunc::RegexpMatches | TableFunc::RegexGroups => self.0.extend([Library::Unicode]),
             TableFunc::Json(_) => self.0.extend([Library::TimeZones, Library::Unicode]),
+            TableFunc::Search(_) => self.0.extend([Library::Unicode, Library::Stemmers]),
             TableFunc::InStep { calls, .. } => calls
                 .iter()
                 .for_each(|call| self.add_table_function(&call.func)),

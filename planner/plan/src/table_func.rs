@@ -4,8 +4,8 @@ mod acl;
 mod zipped_rows;
 
 use crate::scalar::eval::EvalCtx;
-use crate::scalar::func::JsonRows;
 use crate::scalar::func::text::regex::Rules;
+use crate::scalar::func::{JsonRows, SearchRows};
 use repr::{
     Datum, Decimal, Diff, Interval, PgTimestamp, Row, RowArena, SqlError, SqlState, SqlType,
     TimeError, TimeZone,
@@ -71,6 +71,8 @@ pub enum TableFunc {
     /// The periods into which its arguments divide the logical time: start and exclusive end. All are of the type
     /// mz_timestamp. NULLs are ignored. SQL has no name for it, and it needs level 3.
     Periods,
+    /// The lexemes of a vector, or the tokens of a text.
+    Search(SearchRows),
 }
 
 /// The rows of one call: the columns that the function adds, and how often each row occurs.
@@ -94,6 +96,7 @@ impl TableFunc {
             TableFunc::ExpandArray { .. } | TableFunc::OptionsToTable | TableFunc::Periods => 2,
             TableFunc::AclExplode => 4,
             TableFunc::Json(rows) => rows.arity(),
+            TableFunc::Search(rows) => rows.arity(),
             TableFunc::Once { width } => *width,
             TableFunc::InStep { calls, ordinality } => {
                 let own: usize = calls.iter().map(|call| call.func.width()).sum();
@@ -122,6 +125,7 @@ impl TableFunc {
             | TableFunc::AclExplode
             | TableFunc::Json(_)
             | TableFunc::RegexGroups
+            | TableFunc::Search(_)
             | TableFunc::Periods => false,
         }
     }
@@ -151,6 +155,7 @@ impl TableFunc {
             | TableFunc::OptionsToTable
             | TableFunc::Json(_)
             | TableFunc::RegexGroups
+            | TableFunc::Search(_)
             | TableFunc::Periods => false,
         }
     }
@@ -287,6 +292,7 @@ impl TableFunc {
             }
             TableFunc::AclExplode => acl::exploded(ctx, args[0])?,
             TableFunc::Periods => Box::new(periods(args)),
+            TableFunc::Search(rows) => Box::new(rows.eval(args)?.into_iter().map(|row| (row, 1))),
         })
     }
 }

@@ -116,9 +116,12 @@ impl RowArena {
             Datum::String(s) => Datum::String(self.push_str(s)),
             Datum::Bytes(b) => Datum::Bytes(self.push_bytes(b)),
             Datum::Enum(v) => Datum::Enum(v.copied(self)),
-            Datum::Array(_) | Datum::Record(_) | Datum::Decimal(_) | Datum::Jsonb(_) => {
-                self.make_datum(|packer| packer.push(datum))
-            }
+            Datum::Array(_)
+            | Datum::Record(_)
+            | Datum::Decimal(_)
+            | Datum::Jsonb(_)
+            | Datum::TsVector(_)
+            | Datum::TsQuery(_) => self.make_datum(|packer| packer.push(datum)),
             Datum::Null => Datum::Null,
             Datum::Bool(v) => Datum::Bool(v),
             Datum::Int16(v) => Datum::Int16(v),

@@ -13,6 +13,7 @@ use crate::inet::Inet;
 use crate::json::JsonbRef;
 use crate::level::Level;
 use crate::numeric::{Numeric, NumericError, PackedDecimal};
+use crate::search::{TsQueryRef, TsVectorRef};
 use crate::time::{Date, Interval, PgTimestamp, Time, TimeTz};
 use crate::types::SqlType;
 
@@ -83,6 +84,10 @@ pub enum Datum<'a> {
     TimeTz(TimeTz),
     /// `citext`, as it was written. It compares as its lower case does.
     Citext(&'a str),
+    /// `tsvector`
+    TsVector(TsVectorRef<'a>),
+    /// `tsquery`
+    TsQuery(TsQueryRef<'a>),
 }
 
 const _: () = assert!(size_of::<Datum<'static>>() <= 24);
@@ -100,6 +105,8 @@ impl Datum<'_> {
             Datum::Decimal(decimal) => SMALL + decimal.as_bytes().len(),
             Datum::Jsonb(json) => SMALL + json.as_bytes().len(),
             Datum::Enum(value) => SMALL + value.as_bytes().len(),
+            Datum::TsVector(vector) => SMALL + vector.as_bytes().len(),
+            Datum::TsQuery(query) => SMALL + query.as_bytes().len(),
             Datum::Null
             | Datum::Bool(_)
             | Datum::Int16(_)
@@ -295,6 +302,18 @@ impl<'a> Datum<'a> {
         Jsonb,
         JsonbRef<'a>
     );
+    unwrap!(
+        /** The tsvector. */
+        unwrap_tsvector,
+        TsVector,
+        TsVectorRef<'a>
+    );
+    unwrap!(
+        /** The tsquery. */
+        unwrap_tsquery,
+        TsQuery,
+        TsQueryRef<'a>
+    );
 
     /// The representative of all datums that are SQL-equal to this one under type `ty`: after it,
     /// equal packed bytes mean SQL-equal values. Values of types that differ in their modifier
@@ -342,6 +361,7 @@ impl<'a> Datum<'a> {
         match self {
             Datum::Decimal(_) | Datum::Jsonb(_) | Datum::Enum(_) | Datum::Inet(_) => Level(1),
             Datum::TimeTz(_) | Datum::Citext(_) => Level(2),
+            Datum::TsVector(_) | Datum::TsQuery(_) => Level(4),
             Datum::Array(array) => array.iter().map(Datum::level).max().unwrap_or_default(),
             Datum::Record(record) => record.iter().map(Datum::level).max().unwrap_or_default(),
             Datum::Null
@@ -408,6 +428,8 @@ impl<'a> Datum<'a> {
             Datum::Inet(_) => 21,
             Datum::TimeTz(_) => 22,
             Datum::Citext(_) => 23,
+            Datum::TsVector(_) => 24,
+            Datum::TsQuery(_) => 25,
             Datum::Null => u8::MAX,
         }
     }
@@ -489,6 +511,8 @@ impl Ord for Datum<'_> {
             (Datum::Inet(a), Datum::Inet(b)) => a.cmp(&b),
             (Datum::TimeTz(a), Datum::TimeTz(b)) => a.cmp(&b),
             (Datum::Citext(a), Datum::Citext(b)) => case::cmp_lower(a, b),
+            (Datum::TsVector(a), Datum::TsVector(b)) => a.cmp(&b),
+            (Datum::TsQuery(a), Datum::TsQuery(b)) => a.cmp(&b),
             (a, b) => a.rank().cmp(&b.rank()),
         }
     }
@@ -523,6 +547,8 @@ impl Hash for Datum<'_> {
             Datum::Inet(v) => v.hash(state),
             Datum::TimeTz(v) => v.hash(state),
             Datum::Citext(v) => case::lower(v).hash(state),
+            Datum::TsVector(v) => v.hash(state),
+            Datum::TsQuery(v) => v.hash(state),
         }
     }
 }

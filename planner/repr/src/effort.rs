@@ -17,6 +17,10 @@ pub fn observe(observer: EffortObserver) {
     OBSERVER.get_or_init(|| observer);
 }
 
-pub(crate) fn report(steps: usize, bytes: usize) -> Result<(), SqlError> {
+/// Passes the work of a conversion to the observer.
+///
+/// # Errors
+/// The conversion is to end.
+pub fn report(steps: usize, bytes: usize) -> Result<(), SqlError> {
     OBSERVER.get().map_or(Ok(()), |report| report(steps, bytes))
 }

@@ -25,7 +25,7 @@ use crate::datum::Datum;
 use crate::inet::Inet;
 use crate::time::{Date, Interval, PgTimestamp, Time, TimeZone};
 use crate::types::{IntervalTypmod, SqlType};
-use crate::{SqlError, SqlState, json};
+use crate::{SqlError, SqlState, json, search};
 use std::fmt;
 
 pub use binary::{parse_binary, write_binary};
@@ -253,7 +253,9 @@ pub fn parse_datum_by<'a>(
         | SqlType::RegProcedure
         | SqlType::RegOper
         | SqlType::RegOperator
-        | SqlType::RegCollation => parse_reg(text, ty).map(Datum::Oid),
+        | SqlType::RegCollation
+        | SqlType::RegConfig
+        | SqlType::RegDictionary => parse_reg(text, ty).map(Datum::Oid),
         SqlType::MzTimestamp => number::parse_mz_timestamp(text).map(Datum::MzTimestamp),
         SqlType::Int2Vector => array::parse_vector(&SqlType::Int16, text, ctx, arena),
         SqlType::OidVector => array::parse_vector(&SqlType::Oid, text, ctx, arena),
@@ -263,6 +265,13 @@ pub fn parse_datum_by<'a>(
         SqlType::JsonPath => {
             let path = json::path::parse_path(checked_text(text)?)?;
             Ok(Datum::String(arena.push_string(path)))
+        }
+        SqlType::TsVector => Ok(search::parse_vector(checked_text(text)?)?.into_datum(arena)),
+        SqlType::TsQuery => {
+            let query = search::parse_query(checked_text(text)?, |query, operand| {
+                query.push(search::QueryNode::Operand(operand))
+            });
+            Ok(query?.into_datum(arena))
         }
         SqlType::Enum(ty) => ty.parse(text, arena),
         SqlType::Composite(ty) => record::parse(rules, &ty.types, text, ctx, arena),
@@ -328,6 +337,8 @@ pub fn write_text(
         Datum::Array(v) => array::write(ty, v, ctx, out),
         Datum::Record(v) => record::write(ty, v, ctx, out),
         Datum::Jsonb(v) => write!(out, "{v}"),
+        Datum::TsVector(v) => write!(out, "{v}"),
+        Datum::TsQuery(v) => write!(out, "{v}"),
         Datum::Enum(v) => out.write_str(v.label()),
     }
 }
@@ -343,6 +354,8 @@ fn writes_dash(ty: &SqlType) -> bool {
             | SqlType::RegRole
             | SqlType::RegProcedure
             | SqlType::RegCollation
+            | SqlType::RegConfig
+            | SqlType::RegDictionary
     )
 }
 

@@ -43,6 +43,7 @@ pub mod numeric;
 pub mod order;
 pub mod relation;
 pub mod row;
+pub mod search;
 pub mod short_bytes;
 pub mod time;
 pub mod types;

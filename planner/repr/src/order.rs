@@ -32,6 +32,8 @@ pub fn order_prefix(value: Datum<'_>) -> u64 {
         | Datum::Inet(_)
         | Datum::TimeTz(_)
         | Datum::Citext(_)
+        | Datum::TsVector(_)
+        | Datum::TsQuery(_)
         | Datum::Jsonb(_) => 0,
     }
 }

@@ -135,6 +135,14 @@ pub enum SqlType {
     TimeTz(Option<u8>),
     /// `citext`: text that is compared without regard to case
     Citext,
+    /// `tsvector`
+    TsVector,
+    /// `tsquery`
+    TsQuery,
+    /// `regconfig`
+    RegConfig,
+    /// `regdictionary`
+    RegDictionary,
 }
 
 /// One row of the table of types.
@@ -209,6 +217,10 @@ static TYPES: &[TypeInfo] = types! {
     SqlType::Void, 2278, 0, "void", "void", 4, 'P';
     SqlType::AnyElement, 2283, 0, "anyelement", "anyelement", 4, 'P';
     SqlType::Uuid, 2950, 2951, "uuid", "uuid", 16, 'U';
+    SqlType::TsVector, 3614, 3643, "tsvector", "tsvector", -1, 'U';
+    SqlType::TsQuery, 3615, 3645, "tsquery", "tsquery", -1, 'U';
+    SqlType::RegConfig, 3734, 3735, "regconfig", "regconfig", 4, 'N';
+    SqlType::RegDictionary, 3769, 3770, "regdictionary", "regdictionary", 4, 'N';
     SqlType::Jsonb, 3802, 3807, "jsonb", "jsonb", -1, 'U';
     SqlType::JsonPath, 4072, 4073, "jsonpath", "jsonpath", -1, 'U';
     SqlType::RegNamespace, 4089, 4090, "regnamespace", "regnamespace", 4, 'N';
@@ -648,6 +660,10 @@ impl SqlType {
             | SqlType::RegOper
             | SqlType::RegOperator
             | SqlType::RegCollation
+            | SqlType::RegConfig
+            | SqlType::RegDictionary
+            | SqlType::TsVector
+            | SqlType::TsQuery
             | SqlType::Cid
             | SqlType::Json
             | SqlType::Jsonb
@@ -748,6 +764,10 @@ impl SqlType {
             | SqlType::RegOper
             | SqlType::RegOperator
             | SqlType::RegCollation
+            | SqlType::RegConfig
+            | SqlType::RegDictionary
+            | SqlType::TsVector
+            | SqlType::TsQuery
             | SqlType::Cid
             | SqlType::Json
             | SqlType::JsonPath
@@ -774,6 +794,9 @@ impl SqlType {
                 .map(SqlType::level)
                 .fold(Level(1), Level::max),
             SqlType::Bit(_) | SqlType::VarBit(_) | SqlType::TimeTz(_) | SqlType::Citext => Level(2),
+            SqlType::TsVector | SqlType::TsQuery | SqlType::RegConfig | SqlType::RegDictionary => {
+                Level(4)
+            }
             SqlType::Array(element) => element.level(),
             SqlType::Record(fields) => fields.iter().map(SqlType::level).max().unwrap_or_default(),
             _ => Level(0),

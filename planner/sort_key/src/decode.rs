@@ -35,7 +35,9 @@ pub fn is_decodable(datum: Datum<'_>) -> bool {
         | Datum::Enum(_)
         | Datum::Inet(_)
         | Datum::TimeTz(_)
-        | Datum::Citext(_) => false,
+        | Datum::Citext(_)
+        | Datum::TsVector(_)
+        | Datum::TsQuery(_) => false,
     }
 }
 

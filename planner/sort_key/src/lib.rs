@@ -38,8 +38,8 @@ use primitive::{push_bytes, push_float32, push_float64, push_signed, push_unsign
 /// The whole encoding of NULL. It is greater than all other encodings.
 pub const NULL: u8 = 0xFE;
 
-/// Appends the encoding of `datum`. Apart from growing `out`, only `citext` and numerics of more
-/// than 38 digits allocate.
+/// Appends the encoding of `datum`. Apart from growing `out`, only `citext`, the types of text search
+/// and numerics of more than 38 digits allocate.
 pub fn push(datum: Datum<'_>, out: &mut Vec<u8>) {
     match datum {
         Datum::Null => out.push(NULL),
@@ -71,6 +71,8 @@ pub fn push(datum: Datum<'_>, out: &mut Vec<u8>) {
         Datum::Inet(v) => push_inet(v, out),
         Datum::TimeTz(v) => push_timetz(v, out),
         Datum::Citext(v) => push_citext(v, out),
+        Datum::TsVector(v) => push_bytes(tag::TSVECTOR, &v.order_key(), out),
+        Datum::TsQuery(v) => push_bytes(tag::TSQUERY, &v.order_key(), out),
     }
 }
 

@@ -64,6 +64,10 @@ jsonpath i x f jsonpath_in 4001 jsonpath_out 4003 jsonpath_recv 4002 jsonpath_se
 regnamespace i p t regnamespacein 4084 regnamespaceout 4085 regnamespacerecv 4087 regnamespacesend 4088
 regrole i p t regrolein 4098 regroleout 4092 regrolerecv 4094 regrolesend 4095
 regcollation i p t regcollationin 4193 regcollationout 4194 regcollationrecv 4196 regcollationsend 4197
+tsvector i x f tsvectorin 3610 tsvectorout 3611 tsvectorrecv 3639 tsvectorsend 3638
+tsquery i p f tsqueryin 3612 tsqueryout 3613 tsqueryrecv 3641 tsquerysend 3640
+regconfig i p t regconfigin 3736 regconfigout 3737 regconfigrecv 3738 regconfigsend 3739
+regdictionary i p t regdictionaryin 3771 regdictionaryout 3772 regdictionaryrecv 3773 regdictionarysend 3774
 mz_timestamp d p t mz_timestamp_in 12501 mz_timestamp_out 12502 mz_timestamp_recv 12503 mz_timestamp_send 12504
 citext i x f citextin 12505 citextout 12506 citextrecv 12507 citextsend 12508
 ";
@@ -183,6 +187,8 @@ varbit 10043 varbit_ops 2002
 citext 12509 citext_ops 12510
 uuid 10065 uuid_ops 2968
 jsonb 10088 jsonb_ops 4033
+tsvector 10071 tsvector_ops 3626
+tsquery 10074 tsquery_ops 3683
 record 10034 record_ops 2994
 ";
 

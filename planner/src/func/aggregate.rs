@@ -138,7 +138,9 @@ pub fn plan_aggregate(
                 | SqlType::VarBit(_)
                 | SqlType::Json
                 | SqlType::Jsonb
-                | SqlType::JsonPath => {
+                | SqlType::JsonPath
+                | SqlType::TsVector
+                | SqlType::TsQuery => {
                     return Err(missing());
                 }
                 other => other.clone(),

@@ -142,6 +142,27 @@ const OPERATORS: &str = "
 <<(bit,int4) bit bits_shifted_left
 >>(bit,int4) bit bits_shifted_right
 ||(varbit,varbit) varbit textcat
+@@(tsvector,tsquery) bool ts_match_vq
+@@(tsquery,tsvector) bool ts_match_qv
+@@(text,tsquery) bool ts_match_vq
+@@(text,text) bool ts_match_vq
+||(tsvector,tsvector) tsvector tsvector_concat
+&&(tsquery,tsquery) tsquery tsquery_and
+||(tsquery,tsquery) tsquery tsquery_or
+<->(tsquery,tsquery) tsquery tsquery_phrase
+!!(tsquery) tsquery tsquery_not
+@>(tsquery,tsquery) bool tsquery_contains
+<@(tsquery,tsquery) bool tsquery_contained
+%(text,text) bool trigram_similar
+<%(text,text) bool trigram_word_similar
+%>(text,text) bool trigram_word_similar
+<<%(text,text) bool trigram_strict_similar
+%>>(text,text) bool trigram_strict_similar
+<->(text,text) float4 trigram_distance
+<<->(text,text) float4 trigram_word_distance
+<->>(text,text) float4 trigram_word_distance
+<<<->(text,text) float4 trigram_strict_distance
+<->>>(text,text) float4 trigram_strict_distance
 ";
 
 pub(super) fn all() -> &'static Index {
@@ -582,19 +603,18 @@ fn concatenation(
             }
         });
     }
-    let bytes = |t: &Typed| t.ty == SqlType::Bytea;
     let text = |t: &Typed| is_string(&t.ty) && !t.is_unknown() || t.ty == SqlType::Citext;
-    let both_bytes = (bytes(&left) && (bytes(&right) || right.is_unknown()))
-        || (bytes(&right) && left.is_unknown());
-    if both_bytes {
-        return general(coercer, "||", left, right, position);
-    }
-    let jsonb = |t: &Typed| t.ty == SqlType::Jsonb;
-    if jsonb(&left) && (jsonb(&right) || right.is_unknown()) || jsonb(&right) && left.is_unknown() {
-        return general(coercer, "||", left, right, position);
-    }
-    let bits = |t: &Typed| t.ty.is_bit_string();
-    if bits(&left) && (bits(&right) || right.is_unknown()) || bits(&right) && left.is_unknown() {
+    let has_operator = |ty: &SqlType| {
+        matches!(
+            ty,
+            SqlType::Bytea | SqlType::Jsonb | SqlType::TsVector | SqlType::TsQuery
+        )
+    };
+    let is_own = match (&left.ty, &right.ty) {
+        (SqlType::Unknown, ty) | (ty, SqlType::Unknown) => has_operator(ty) || ty.is_bit_string(),
+        (l, r) => l == r && has_operator(l) || l.is_bit_string() && r.is_bit_string(),
+    };
+    if is_own {
         return general(coercer, "||", left, right, position);
     }
     let any_text = text(&left) || text(&right) || left.is_unknown() || right.is_unknown();
@@ -616,9 +636,14 @@ fn general(
 ) -> Result<Typed, SqlError> {
     let types = [left.ty.clone(), right.ty.clone()];
     let mut signatures = with_commuted(op);
-    // In release 0.1.0 `'{a}' && '{b}'` is an overlap of arrays, which it has to stay.
-    if op == "&&" && types.iter().all(|ty| *ty == SqlType::Unknown) {
-        signatures.retain(|s| s.args[0] != SqlType::Inet);
+    // Two constants keep the meaning that they have in earlier releases: `'{a}' && '{b}'` is an overlap of arrays.
+    if types.iter().all(|ty| *ty == SqlType::Unknown) {
+        signatures.retain(|s| match op {
+            "&&" => s.args[0] == SqlType::AnyArray,
+            "@@" => s.args[0] == SqlType::Jsonb,
+            "@>" | "<@" => s.args[0] != SqlType::TsQuery,
+            _ => true,
+        });
     }
     let same_type = match (&types[0], &types[1]) {
         (SqlType::Unknown, SqlType::Unknown) => None,

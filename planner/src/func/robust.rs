@@ -1,6 +1,6 @@
 //! No function, operator or cast panics, whatever values its arguments have.
 
-use super::{Signature, functions, operator};
+use super::{Signature, functions, operator, text_search};
 use crate::hir::HirScalar;
 use crate::params::ParamTypes;
 use crate::types::cast::{CastContext, cast_context};
@@ -152,6 +152,7 @@ fn values(ty: &SqlType) -> Vec<&'static str> {
         | T::RegOper
         | T::RegOperator
         | T::RegCollation
+        | T::RegDictionary
         | T::Xid
         | T::Cid => vec!["0", "23", "4294967295"],
         T::Int2Vector | T::OidVector => vec!["", "1 2"],
@@ -191,6 +192,9 @@ fn values(ty: &SqlType) -> Vec<&'static str> {
         T::Bit(_) | T::VarBit(_) => vec!["", "1", "010", "xffffffffffffffff0"],
         T::TimeTz(_) => vec!["00:00+15:59:59", "12:34:56.789+00", "24:00-15:59:59"],
         T::Citext => vec!["", "Ab", "İß", "%("],
+        T::RegConfig => vec!["0", "3748", "13164"],
+        T::TsVector => vec!["", "a", "a:1A,16383 ab:2,3B é"],
+        T::TsQuery => vec!["", "!a", "a:*A <0> !ab | é & a", "!!a <16384> (a <-> ab)"],
         T::JsonPath => vec![
             "$",
             "strict $.a[last]",
@@ -208,7 +212,7 @@ fn values(ty: &SqlType) -> Vec<&'static str> {
     }
 }
 
-const TYPES: [fn() -> SqlType; 35] = [
+const TYPES: [fn() -> SqlType; 37] = [
     || SqlType::Bool,
     || SqlType::Int16,
     || SqlType::Int32,
@@ -241,6 +245,8 @@ const TYPES: [fn() -> SqlType; 35] = [
     || SqlType::VarBit(None),
     || SqlType::TimeTz(None),
     || SqlType::Citext,
+    || SqlType::TsVector,
+    || SqlType::TsQuery,
     || SqlType::Int32.array_of(),
     || SqlType::Text.array_of(),
     || SqlType::Float64.array_of(),
@@ -323,6 +329,18 @@ fn shown(args: &[Typed]) -> String {
     args.join(", ")
 }
 
+/// Replaces an argument that a setting gives by a constant, so that the call is evaluated.
+fn give_setting(expr: &mut HirScalar) {
+    if let HirScalar::Call { args, ty, .. } = expr {
+        match (&args[..], &*ty) {
+            ([HirScalar::Unmaterializable(_)], ty) => {
+                *expr = literals(ty).pop().expect("a value").expr
+            }
+            (_, _) => args.iter_mut().for_each(give_setting),
+        }
+    }
+}
+
 #[test]
 fn no_function_panics() {
     let params = RefCell::new(ParamTypes::default());
@@ -354,7 +372,11 @@ fn no_function_panics() {
         for args in combinations(&lists) {
             calls += 1;
             let args_shown = || format!("{}({})", signature.name, shown(&args));
-            let exprs = args.iter().map(|a| a.expr.clone()).collect();
+            let mut exprs = args.iter().map(|a| a.expr.clone()).collect();
+            text_search::complete(signature, &mut exprs);
+            for expr in &mut exprs {
+                give_setting(expr);
+            }
             let ret = match &signature.ret {
                 SqlType::AnyElement | SqlType::AnyArray | SqlType::Any => args
                     .iter()

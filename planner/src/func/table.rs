@@ -176,6 +176,7 @@ chr(int4) text chr
 : The character with this code point.
 unaccent(text) text unaccent
 unaccent(text,text) text unaccent_dict
+unaccent(regdictionary,text) text unaccent_dict
 : Removes diacritics. A first of two arguments names the dictionary, `unaccent`. From unaccent.
 translate(text,text,text) text translate
 : Replaces each character of one list by that of another.
@@ -542,6 +543,86 @@ family(inet) int4 network_family
 inet_same_family(inet,inet) bool inet_same_family
 : Whether both are IPv4, or both IPv6.
 
+# Text search
+to_tsvector(text) tsvector to_tsvector
+to_tsvector(regconfig,text) tsvector to_tsvector
+to_tsvector(json) tsvector json_to_tsvector
+to_tsvector(regconfig,json) tsvector json_to_tsvector
+to_tsvector(jsonb) tsvector json_to_tsvector
+to_tsvector(regconfig,jsonb) tsvector json_to_tsvector
+: The lexemes of a text, or of the strings in a JSON value. Without a configuration, all of these functions use `default_text_search_config`.
+json_to_tsvector(json,jsonb) tsvector json_to_tsvector
+json_to_tsvector(regconfig,json,jsonb) tsvector json_to_tsvector
+jsonb_to_tsvector(jsonb,jsonb) tsvector json_to_tsvector
+jsonb_to_tsvector(regconfig,jsonb,jsonb) tsvector json_to_tsvector
+: The lexemes of the parts that the last argument names: `string`, `numeric`, `boolean`, `key` or `all`.
+to_tsquery(text) tsquery to_tsquery
+to_tsquery(regconfig,text) tsquery to_tsquery
+: A query from words and operators.
+plainto_tsquery(text) tsquery plainto_tsquery
+plainto_tsquery(regconfig,text) tsquery plainto_tsquery
+phraseto_tsquery(text) tsquery phraseto_tsquery
+phraseto_tsquery(regconfig,text) tsquery phraseto_tsquery
+: A query for all words of a text, in any order or as a phrase.
+websearch_to_tsquery(text) tsquery websearch_to_tsquery
+websearch_to_tsquery(regconfig,text) tsquery websearch_to_tsquery
+: A query from a search box: words, phrases in double quotes, `or`, and `-` before unwanted words.
+ts_rank(tsvector,tsquery) float4 ts_rank
+ts_rank(tsvector,tsquery,int4) float4 ts_rank
+ts_rank(_float4,tsvector,tsquery) float4 ts_rank
+ts_rank(_float4,tsvector,tsquery,int4) float4 ts_rank
+ts_rank_cd(tsvector,tsquery) float4 ts_rank_cd
+ts_rank_cd(tsvector,tsquery,int4) float4 ts_rank_cd
+ts_rank_cd(_float4,tsvector,tsquery) float4 ts_rank_cd
+ts_rank_cd(_float4,tsvector,tsquery,int4) float4 ts_rank_cd
+: The score of a match, by the frequency of its lexemes or by the density of its passages. The array has the values of the weights D to A, and the integer asks for a normalization.
+ts_headline(text,tsquery) text ts_headline
+ts_headline(regconfig,text,tsquery) text ts_headline
+ts_headline(text,tsquery,text) text ts_headline
+ts_headline(regconfig,text,tsquery,text) text ts_headline
+ts_headline(json,tsquery) json json_ts_headline
+ts_headline(regconfig,json,tsquery) json json_ts_headline
+ts_headline(json,tsquery,text) json json_ts_headline
+ts_headline(regconfig,json,tsquery,text) json json_ts_headline
+ts_headline(jsonb,tsquery) jsonb json_ts_headline
+ts_headline(regconfig,jsonb,tsquery) jsonb json_ts_headline
+ts_headline(jsonb,tsquery,text) jsonb json_ts_headline
+ts_headline(regconfig,jsonb,tsquery,text) jsonb json_ts_headline
+: An excerpt in which the words of the query are marked. The last text has options.
+length(tsvector) int4 tsvector_length
+: The number of lexemes.
+strip(tsvector) tsvector tsvector_strip
+: The lexemes without their positions.
+setweight(tsvector,char) tsvector tsvector_setweight
+setweight(tsvector,char,_text) tsvector tsvector_setweight
+: Gives a weight to all lexemes, or to those of the array.
+ts_delete(tsvector,text) tsvector tsvector_delete
+ts_delete(tsvector,_text) tsvector tsvector_delete
+: Removes lexemes.
+ts_filter(tsvector,_char) tsvector tsvector_filter
+: Keeps the positions that have these weights.
+tsvector_to_array(tsvector) _text tsvector_to_array
+array_to_tsvector(_text) tsvector tsvector_of_array
+: Converts between a vector and the array of its lexemes.
+numnode(tsquery) int4 tsquery_numnode
+: The number of lexemes and operators.
+querytree(tsquery) text tsquery_tree
+: The part of a query that an index can search for; `T` if there is none.
+tsquery_phrase(tsquery,tsquery) tsquery tsquery_phrase
+tsquery_phrase(tsquery,tsquery,int4) tsquery tsquery_phrase
+: The second query at a distance after the first; 1 by default.
+ts_rewrite(tsquery,tsquery,tsquery) tsquery tsquery_rewrite
+: Replaces the second query by the third within the first.
+ts_lexize(regdictionary,text) _text ts_lexize
+: The lexeme of a word, or no element for a stop word.
+similarity(text,text) float4 trigram_similarity
+: The share of trigrams that two texts have in common. From pg_trgm, like the next ones.
+word_similarity(text,text) float4 trigram_word_similarity
+strict_word_similarity(text,text) float4 trigram_strict_similarity
+: The greatest similarity of the first text to a part of the second, or to whole words of it.
+show_trgm(text) _text trigram_list
+: The trigrams of a text.
+
 # Sequences
 nextval(regclass) int8 nextval_oid
 : Draws the next number.
@@ -736,11 +817,12 @@ pg_opclass_is_visible(oid) bool no_such_object
 pg_opfamily_is_visible(oid) bool no_such_object
 pg_conversion_is_visible(oid) bool no_such_object
 pg_statistics_obj_is_visible(oid) bool no_such_object
-pg_ts_config_is_visible(oid) bool no_such_object
-pg_ts_dict_is_visible(oid) bool no_such_object
-pg_ts_parser_is_visible(oid) bool no_such_object
-pg_ts_template_is_visible(oid) bool no_such_object
 : NULL.
+pg_ts_config_is_visible(oid) bool ts_object_is_visible
+pg_ts_dict_is_visible(oid) bool ts_object_is_visible
+pg_ts_parser_is_visible(oid) bool ts_object_is_visible
+pg_ts_template_is_visible(oid) bool ts_object_is_visible
+: True: these objects are all in pg_catalog.
 inet_server_addr() text no_such_object
 inet_client_addr() text no_such_object
 inet_client_port() int4 no_such_object
@@ -806,6 +888,9 @@ pg_sleep(float8) void pg_sleep
 : Waits for this many seconds.
 pg_export_snapshot() text pg_export_snapshot
 : A name for the transaction's snapshot, for SET TRANSACTION SNAPSHOT.
+get_current_ts_config() regconfig get_current_ts_config
+show_limit() float4 show_limit
+: The settings `default_text_search_config` and `pg_trgm.similarity_threshold`.
 
 # Types and objects
 pg_typeof(any) regtype pg_typeof
@@ -894,6 +979,17 @@ generate_subscripts(anyarray,int4,bool) int4 generate_subscripts
 : The subscripts of a dimension of an array.
 unnest(anyarray) anyelement array_unnest
 : The elements of an array.
+unnest(tsvector) record tsvector_unnest
+: The lexemes of a vector, with their positions and weights.
+ts_token_type(text) record ts_token_type_byname
+ts_token_type(oid) record ts_token_type_byid
+: The kinds of tokens of the parser `default`.
+ts_parse(text,text) record ts_parse_byname
+ts_parse(oid,text) record ts_parse_byid
+: The tokens into which that parser splits a text.
+ts_debug(text) record ts_debug
+ts_debug(regconfig,text) record ts_debug
+: The tokens of a text, with their dictionaries and lexemes.
 regexp_matches(text,text) _text regexp_matches_no_flags
 regexp_matches(text,text,text) _text regexp_matches
 : The groups of the first match, or with the flag `g` of each.

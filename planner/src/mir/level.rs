@@ -99,6 +99,7 @@ fn of_builtins(func: Func) -> Option<Func> {
     Func::by_name(match func.name() {
         "function_identity" => "pg_get_function_arguments",
         "function_privilege" => "has_privilege",
+        "ts_object_is_visible" => "no_such_object",
         "function_definition" | "function_sql_body" | "function_default" => "no_such_object",
         _ => return None,
     })
@@ -314,11 +315,15 @@ mod tests {
                     .or_else(|| by_text(func))
                     .or_else(|| of_builtins(func));
                 let mut new_types = [
-                    "json", "inet", "cidr", "network_", "bits_", "timetz", "citext",
+                    "json", "inet", "cidr", "network_", "bits_", "timetz", "citext", "tsvector",
+                    "tsquery", "trigram_",
                 ]
                 .iter();
+                let is_search = name.starts_with("ts_") && *name != "ts_object_is_visible";
                 older.is_none()
-                    != (ABOVE_LEVEL_0.contains(name) || new_types.any(|ty| name.contains(ty)))
+                    != (ABOVE_LEVEL_0.contains(name)
+                        || is_search
+                        || new_types.any(|ty| name.contains(ty)))
             })
             .collect();
         assert!(unexpected.is_empty(), "{unexpected:?}");

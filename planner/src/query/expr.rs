@@ -477,6 +477,7 @@ fn unary(
         UnaryOperator::PGSquareRoot => "|/",
         UnaryOperator::PGCubeRoot => "||/",
         UnaryOperator::PGAbs => "@",
+        UnaryOperator::PGPrefixFactorial => "!!",
         other => return Err(unsupported_feature(format!("the operator {other}"))),
     };
     let typed = plan_expr(qcx, ctx, expr)?;

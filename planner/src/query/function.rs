@@ -8,6 +8,7 @@ mod min_by;
 pub(super) mod null_treatment;
 pub(super) mod populate;
 mod regression;
+mod search_rows;
 pub(crate) mod sequence_fn;
 mod sql_function;
 pub mod table_function;

@@ -1,7 +1,7 @@
 //! The triggers that one statement may fire on one table.
 
 use super::pure::SetForm;
-use super::{Signature, TriggerValue, ValueType, compile, pure};
+use super::{Signature, TriggerValue, ValueType, compile, pure, vector_trigger};
 use crate::hir::HirScalar;
 use crate::lower::lower_scalar;
 use crate::names::item_desc;
@@ -84,9 +84,14 @@ impl TableTriggers {
                     trigger: Arc::clone(trigger),
                     event,
                     condition: condition.transpose()?,
-                    body: may_inline
-                        .then(|| pure_body(session, table, trigger, event))
-                        .flatten(),
+                    body: match trigger.builtin() {
+                        Some(builtin) => Some(vector_trigger::body(
+                            builtin, trigger, table, event, &assigned,
+                        )?),
+                        None => may_inline
+                            .then(|| pure_body(session, table, trigger, event))
+                            .flatten(),
+                    },
                 });
             }
         }

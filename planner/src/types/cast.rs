@@ -33,6 +33,8 @@ pub fn is_oid_like(ty: &SqlType) -> bool {
             | SqlType::RegOper
             | SqlType::RegOperator
             | SqlType::RegCollation
+            | SqlType::RegConfig
+            | SqlType::RegDictionary
     )
 }
 

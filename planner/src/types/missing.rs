@@ -18,11 +18,6 @@ const MISSING: &[(&str, &str, &str)] = &[
         "Use text.",
     ),
     (
-        "tsvector tsquery regconfig regdictionary",
-        "to_tsvector to_tsquery plainto_tsquery phraseto_tsquery websearch_to_tsquery ts_rank ts_rank_cd ts_headline ts_delete ts_filter ts_rewrite setweight numnode querytree tsvector_to_array array_to_tsvector json_to_tsvector jsonb_to_tsvector get_current_ts_config ts_debug ts_lexize strip ts_token_type ts_parse ts_stat",
-        "Use ILIKE or regular expressions.",
-    ),
-    (
         "point line lseg box path polygon circle",
         "point line lseg box path polygon circle area center diagonal diameter height width isclosed isopen npoints pclose popen radius slope bound_box ishorizontal isvertical isparallel isperp",
         "Use columns of type double precision.",
@@ -98,8 +93,6 @@ const OF_MATERIALIZE: &str = "mz_version mz_version_num mz_uptime mz_environment
 
 const OF_PGCRYPTO: &str = "encrypt decrypt encrypt_iv decrypt_iv armor dearmor pgp_sym_encrypt pgp_sym_decrypt pgp_pub_encrypt pgp_pub_decrypt";
 
-const OF_SIMILAR_TEXTS: &str = "similarity word_similarity strict_word_similarity show_trgm show_limit set_limit levenshtein soundex";
-
 const OF_LARGE_OBJECTS: &str = "lo_from_bytea lo_get lo_put lo_create lo_creat lo_open lo_close lo_unlink lo_import lo_export loread lowrite lo_lseek lo_lseek64 lo_tell lo_tell64 lo_truncate lo_truncate64";
 
 fn has(names: &str, name: &str) -> bool {
@@ -144,8 +137,11 @@ fn instead_of_function(name: &str) -> Option<&'static str> {
             "Compute the value in the program. Of pgcrypto there are digest, hmac, crypt, gen_salt, gen_random_bytes and gen_random_uuid.",
         );
     }
-    if has(OF_SIMILAR_TEXTS, name) {
-        return Some("Use ILIKE, regular expressions or translate.");
+    match name {
+        "levenshtein" | "soundex" => return Some("Use similarity."),
+        "set_limit" => return Some("Use SET pg_trgm.similarity_threshold."),
+        "ts_stat" => return Some("Group the rows of unnest(tsvector) by their lexeme."),
+        _ => {}
     }
     if name.starts_with("uuid_generate_v1") {
         return Some("Use gen_random_uuid().");

@@ -56,6 +56,8 @@ pub fn resolve_type(data_type: &DataType) -> Result<SqlType, SqlError> {
         D::Regclass => SqlType::RegClass,
         D::JSON => SqlType::Json,
         D::JSONB => SqlType::Jsonb,
+        D::TsVector => SqlType::TsVector,
+        D::TsQuery => SqlType::TsQuery,
         D::Array(
             ArrayElemTypeDef::SquareBracket(element, _)
             | ArrayElemTypeDef::Qualified(element, _)

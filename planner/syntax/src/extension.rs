@@ -12,12 +12,7 @@ pub const AVAILABLE: [(&str, &str, &str, bool); 9] = [
         "statistics of statements",
         false,
     ),
-    (
-        "pg_trgm",
-        "1.6",
-        "operator classes of trigram indexes",
-        true,
-    ),
+    ("pg_trgm", "1.6", "text similarity by trigrams", true),
     ("pgcrypto", "1.3", "cryptographic functions", true),
     ("plpgsql", "1.0", "PL/pgSQL procedural language", true),
     ("unaccent", "1.1", "removes accents from text", true),
@@ -46,6 +41,11 @@ pub fn has_function(name: &str) -> bool {
             | "unaccent"
             | "gen_random_uuid"
             | "uuid_nil"
+            | "similarity"
+            | "word_similarity"
+            | "strict_word_similarity"
+            | "show_trgm"
+            | "show_limit"
             | "pg_stat_statements_reset"
     ) || name.starts_with("uuid_generate_")
         || name.starts_with("uuid_ns_")

@@ -12,7 +12,9 @@ pub fn set_triggers(
     triggers: &[Arc<Trigger>],
     ids: &mut AssignedIds,
 ) -> Result<(), CatalogOpError> {
-    let lacks_function = |trigger: &Arc<Trigger>| catalog.functions.get(trigger.function).is_none();
+    let lacks_function = |trigger: &Arc<Trigger>| {
+        trigger.builtin().is_none() && catalog.functions.get(trigger.function).is_none()
+    };
     if catalog.item(relation).is_none() || triggers.iter().any(lacks_function) {
         return Err(CatalogOpError::CatalogMoved);
     }

@@ -54,7 +54,7 @@ pub use stored::{Seal, StoreHandle, Stored, StoredHeader};
 #[cfg(test)]
 pub(crate) use terms::OVERSIZED;
 pub use terms::Search;
-pub(crate) use terms::{Term, Terms};
+pub(crate) use terms::{SearchTerms, Term, TermRange, Terms};
 pub use thresholds::Thresholds;
 pub(crate) use tree_key::{
     AFTER_ALL_VALUES, EntryBuffers, KeyBuffers, Projection, ROW_KEY_BYTES_MAX, encode_values,

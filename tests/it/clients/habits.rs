@@ -333,7 +333,7 @@ fn refusals_say_what_to_write_instead() {
                 "random()",
             ),
             ("select public.armor('a')", "0A000", "in the program"),
-            ("select similarity('a', 'b')", "0A000", "ILIKE"),
+            ("select levenshtein('a', 'b')", "0A000", "similarity"),
             ("select pg_stat_clear_snapshot()", "0A000", "pg_proc"),
             ("select list_agg(a) from t", "0A000", "array"),
             (

@@ -131,6 +131,47 @@ fn only_a_change_within_the_ranges_of_a_subscriber_makes_it_run() {
 }
 
 #[test]
+fn a_search_runs_only_for_the_documents_that_have_its_words() {
+    run(async {
+        let node = Node::start();
+        let sql = node
+            .sql_after(
+                "create table docs (id int primary key, body text);
+                 insert into docs select i, 'word' || i from generate_series(10, 500) i;
+                 create index on docs using gin (to_tsvector('english', body))",
+            )
+            .await;
+        for query in [
+            "select id from docs where to_tsvector('english', body) @@ to_tsquery('english', 'cats | eleph:*')",
+            "select id from docs, to_tsquery('english', 'cats | eleph:*') q where to_tsvector('english', body) @@ q
+             order by ts_rank(to_tsvector('english', body), q) desc limit 5",
+            // No index has this expression.
+            "select id from docs where 'cat | eleph:*' @@ to_tsvector('english', body || '.')",
+        ] {
+            let cursor = Cursor::open(&node, &format!("({query})"), "").await;
+            cursor.changes(&sql).await;
+            for (change, expected) in [
+                ("insert into docs values (1, 'Dogs and catfish')", ""),
+                ("update docs set body = 'A cat' where id = 1", "1|1"),
+                ("insert into docs values (2, 'Elephants')", "1|2"),
+                ("update docs set body = body || ' more' where id >= 10", ""),
+                ("update docs set body = 'Mice' where id = 1", "-1|1"),
+                ("delete from docs where id < 10", "-1|2"),
+            ] {
+                let before = counts(&node);
+                all(&sql, &[change]).await;
+                assert_eq!(cursor.changes(&sql).await, expected, "{query}: {change}");
+                let [deltas, refreshes, shared] = counts(&node);
+                let runs = deltas + refreshes - before[0] - before[1];
+                assert_eq!((runs, shared), (u64::from(!expected.is_empty()), 1), "{query}: {change}");
+            }
+            drop(cursor);
+            until("the subscription ends", async || counts(&node)[2] == 0).await;
+        }
+    });
+}
+
+#[test]
 fn a_late_subscriber_gets_each_timestamp_of_the_retained_changes() {
     run(async {
         let node = Node::start();

@@ -355,7 +355,12 @@ fn has_same_text(ty: &SqlType) -> bool {
         | SqlType::JsonPath => true,
         SqlType::Array(element) => has_same_text(element),
         // Existing sources have these as text, whatever the feature level is.
-        SqlType::Bit(_) | SqlType::VarBit(_) | SqlType::TimeTz(_) | SqlType::Citext => false,
+        SqlType::Bit(_)
+        | SqlType::VarBit(_)
+        | SqlType::TimeTz(_)
+        | SqlType::Citext
+        | SqlType::TsVector
+        | SqlType::TsQuery => false,
         SqlType::RegClass
         | SqlType::RegType
         | SqlType::RegProc
@@ -365,6 +370,8 @@ fn has_same_text(ty: &SqlType) -> bool {
         | SqlType::RegOper
         | SqlType::RegOperator
         | SqlType::RegCollation
+        | SqlType::RegConfig
+        | SqlType::RegDictionary
         | SqlType::Int2Vector
         | SqlType::OidVector
         | SqlType::Xid

@@ -203,5 +203,8 @@ fn of_engine(search: Search<'_>) -> table::Search<'_> {
         Search::Contains(value) => table::Search::Contains(value),
         Search::Overlaps(value) => table::Search::Overlaps(value),
         Search::HasKey(key) => table::Search::HasKey(key),
+        Search::Matches(query) => table::Search::Matches(query),
+        Search::Like(pattern) => table::Search::Like(pattern),
+        Search::Similar(text, share) => table::Search::Similar(text, share),
     }
 }

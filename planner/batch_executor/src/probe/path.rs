@@ -7,11 +7,12 @@
 //! ```
 
 use super::pairing::{EQUAL, Pairing, UNEQUAL};
-use crate::access::{SearchFor, UNION_ARMS_MAX, count_rows, is_usable, read_spans, search_of};
+use crate::access::{UNION_ARMS_MAX, count_rows, is_usable, read_spans};
 use crate::expressions::{as_call, permuted};
 use crate::first::FirstRows;
 use crate::ordered::{Fit, Take};
 use crate::relations::{Index, IndexKind, Next, OpenIndex, OpenedIndex};
+use crate::search::SearchCondition;
 use crate::spans::{OuterRow, Span, SpanFinder};
 use crate::work::Runner;
 use crate::{AccessPlanner, PathChoice};
@@ -29,8 +30,7 @@ pub(crate) enum ProbePath<'q> {
     Spans(Box<ProbeSpans<'q>>),
     Search {
         by: Box<dyn OpenIndex + 'q>,
-        search: SearchFor,
-        value: ScalarExpr,
+        search: SearchCondition,
     },
     /// The arms of an OR, each with the path that finds its rows.
     Union(Vec<(ScalarExpr, ProbePath<'q>)>),
@@ -71,14 +71,12 @@ impl ProbePath<'_> {
                     }),
                 }
             }
-            ProbePath::Search { by, search, value } => {
-                match value.eval(runner.ctx, outer, &RowArena::new())? {
-                    Datum::Null => Ok(Next::More),
-                    value => by.search(search(value), &mut |row, diff| {
-                        Ok(take(row, diff)?.unwrap_or(Next::More))
-                    }),
-                }
-            }
+            ProbePath::Search { by, search } => match search.for_row(outer, runner.ctx)? {
+                None => Ok(Next::More),
+                Some(search) => by.search(search.get(), &mut |row, diff| {
+                    Ok(take(row, diff)?.unwrap_or(Next::More))
+                }),
+            },
             ProbePath::Union(arms) => read_union(arms, outer, runner, take),
         }
     }
@@ -89,13 +87,11 @@ impl ProbePath<'_> {
             ProbePath::Spans(path) => {
                 count_rows(&path.index, &*path.by, &path.of(outer, ctx)).map(Some)
             }
-            ProbePath::Search { by, search, value } => {
-                match value.eval(ctx, outer, &RowArena::new()) {
-                    Ok(Datum::Null) => Ok(Some(0)),
-                    Ok(value) => by.count_search(search(value)),
-                    Err(_) => Ok(None),
-                }
-            }
+            ProbePath::Search { by, search } => match search.for_row(outer, ctx) {
+                Ok(None) => Ok(Some(0)),
+                Ok(Some(search)) => by.count_search(search.get()),
+                Err(_) => Ok(None),
+            },
             ProbePath::Union(arms) => arms.iter().map(|(_, of)| of.count(outer, ctx)).sum(),
         }
     }
@@ -230,13 +226,16 @@ impl<'q> AccessPlanner<'q> {
                 continue;
             }
             let part = permuted(&index.key[0], &|c| c + pairing.width());
-            let mut searches = all.iter().filter_map(|of| search_of(of, &part));
-            let found = searches.find(|(_, of)| pairing.is_outer(of) && !pairing.is_inner(of));
-            if let Some((search, value)) = found
+            let mut searches = all.iter().filter_map(|of| SearchCondition::of(of, &part));
+            let is_by_outer_row = |search: &SearchCondition| {
+                let mut values = search.values().iter();
+                values.clone().any(|of| pairing.is_outer(of))
+                    && !values.any(|of| pairing.is_inner(of))
+            };
+            if let Some(search) = searches.find(is_by_outer_row)
                 && let OpenedIndex::Local(by) = self.env.relations.open(stored.id, at)?
             {
-                let value = value.clone();
-                return Ok(Some(ProbePath::Search { by, search, value }));
+                return Ok(Some(ProbePath::Search { by, search }));
             }
         }
         Ok(None)

@@ -74,6 +74,8 @@ impl AggregateFunc {
                 | Datum::Float64(_)
                 | Datum::Interval(_)
                 | Datum::Citext(_)
+                | Datum::TsVector(_)
+                | Datum::TsQuery(_)
                 | Datum::String(_)
                 | Datum::Array(_)
                 | Datum::Record(_)

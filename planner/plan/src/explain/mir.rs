@@ -360,6 +360,7 @@ pub fn table_func_name(func: &TableFunc) -> &'static str {
         TableFunc::Record { of } => table_func_name(of),
         TableFunc::ExpandArray { .. } => "_pg_expandarray",
         TableFunc::Periods => "periods",
+        TableFunc::Search(rows) => rows.name(),
         TableFunc::OptionsToTable => "pg_options_to_table",
         TableFunc::AclExplode => "aclexplode",
         TableFunc::Json(rows) => match rows {

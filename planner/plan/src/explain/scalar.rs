@@ -67,6 +67,8 @@ pub(super) fn datum_text(datum: Datum<'_>, ty: &SqlType) -> String {
         | Datum::Inet(_)
         | Datum::TimeTz(_)
         | Datum::Citext(_)
+        | Datum::TsVector(_)
+        | Datum::TsQuery(_)
         | Datum::Array(_)
         | Datum::Record(_)
         | Datum::Jsonb(_)
@@ -170,7 +172,7 @@ fn infix(func: Func) -> Option<&'static str> {
         "jsonb_exists" => "?",
         "jsonb_concat" => "||",
         "jsonb_path_exists_opr" => "@?",
-        "jsonb_path_match_opr" => "@@",
+        "jsonb_path_match_opr" | "ts_match_vq" | "ts_match_qv" => "@@",
         _ => return None,
     })
 }

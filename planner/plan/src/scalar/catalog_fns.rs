@@ -24,6 +24,8 @@ pub enum RegKind {
     Oper,
     Operator,
     Collation,
+    Configuration,
+    Dictionary,
 }
 
 impl RegKind {
@@ -39,6 +41,8 @@ impl RegKind {
             SqlType::RegOper => RegKind::Oper,
             SqlType::RegOperator => RegKind::Operator,
             SqlType::RegCollation => RegKind::Collation,
+            SqlType::RegConfig => RegKind::Configuration,
+            SqlType::RegDictionary => RegKind::Dictionary,
             _ => return None,
         })
     }
@@ -279,6 +283,8 @@ pub fn from_text(kind: RegKind) -> &'static str {
         RegKind::Oper => "regoperin",
         RegKind::Operator => "regoperatorin",
         RegKind::Collation => "regcollationin",
+        RegKind::Configuration => "ts_configuration_in",
+        RegKind::Dictionary => "ts_dictionary_in",
     }
 }
 
@@ -294,6 +300,8 @@ pub fn to_text(kind: RegKind) -> &'static str {
         RegKind::Oper => "regoperout",
         RegKind::Operator => "regoperatorout",
         RegKind::Collation => "regcollationout",
+        RegKind::Configuration => "ts_configuration_out",
+        RegKind::Dictionary => "ts_dictionary_out",
     }
 }
 
@@ -309,19 +317,28 @@ pub fn array_to_text(kind: RegKind) -> &'static str {
         RegKind::Oper => "regoper_array_out",
         RegKind::Operator => "regoperator_array_out",
         RegKind::Collation => "regcollation_array_out",
+        RegKind::Configuration => "ts_configuration_array_out",
+        RegKind::Dictionary => "ts_dictionary_array_out",
     }
+}
+
+/// The function that writes an array of a reg* type as text.
+macro_rules! array_out {
+    ($ty:ident, $name:literal) => {
+        FuncDef::fallible($name, |ctx, _, a, arena| {
+            let ty = SqlType::$ty.array_of();
+            let (ty, names) = with_names(catalog(ctx)?, &ty, a[0], arena);
+            let text = to_text_form(&ty, names, &ctx.format);
+            Ok(Datum::String(arena.push_string(text)))
+        })
+        .reading_catalog()
+    };
 }
 
 macro_rules! reg {
     ($kind:ident, $ty:ident, $input:literal, $output:literal, $array_output:literal) => {
         [
-            FuncDef::fallible($array_output, |ctx, _, a, arena| {
-                let ty = SqlType::$ty.array_of();
-                let (ty, names) = with_names(catalog(ctx)?, &ty, a[0], arena);
-                let text = to_text_form(&ty, names, &ctx.format);
-                Ok(Datum::String(arena.push_string(text)))
-            })
-            .reading_catalog(),
+            array_out!($ty, $array_output),
             FuncDef::fallible($input, |ctx, _, a, _| {
                 input(ctx, RegKind::$kind, a[0].unwrap_str())
             })
@@ -470,6 +487,10 @@ pub(super) static TABLE: &[FuncDef] = &[
         parse_named(catalog(ctx)?, ty, a[0].unwrap_str(), arena)
     })
     .reading_catalog(),
+    array_out!(RegConfig, "ts_configuration_array_out").since(Level(4)),
+    array_out!(RegDictionary, "ts_dictionary_array_out").since(Level(4)),
+    // All objects of text search are in pg_catalog.
+    FuncDef::strict("ts_object_is_visible", |_, _, _, _| Ok(Datum::TRUE)).since(Level(4)),
     to_reg!(Class, "to_regclass"),
     to_reg!(Type, "to_regtype"),
     to_reg!(Proc, "to_regproc"),
@@ -681,7 +702,7 @@ fn input<'a>(ctx: &EvalCtx, kind: RegKind, text: &str) -> EvalResult<'a> {
 }
 
 /// The OID that a text gives as a number, or `-` for none.
-fn number(text: &str) -> Result<Option<u32>, SqlError> {
+pub(super) fn number(text: &str) -> Result<Option<u32>, SqlError> {
     let text = text.trim();
     if text == "-" {
         return Ok(Some(0));

@@ -240,7 +240,12 @@ fn run<'a>(
             Datum::String(text) => text.len() > LONG_BYTES,
             other => matches!(
                 other,
-                Datum::Bytes(_) | Datum::Citext(_) | Datum::Array(_) | Datum::Jsonb(_)
+                Datum::Bytes(_)
+                    | Datum::Citext(_)
+                    | Datum::TsVector(_)
+                    | Datum::TsQuery(_)
+                    | Datum::Array(_)
+                    | Datum::Jsonb(_)
             ),
         };
         if may_be_long && argument.packed_bytes_max() > LONG_BYTES {

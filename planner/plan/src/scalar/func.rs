@@ -35,6 +35,7 @@ mod known;
 mod libraries;
 mod number;
 mod routine;
+pub(crate) mod search;
 mod sequence;
 mod session;
 mod system_info;
@@ -45,6 +46,7 @@ mod uuid;
 pub use enumeration::lists_labels;
 pub use json::{JsonRows, RecordColumn};
 pub use known::KnownFunc;
+pub use search::{SearchRows, configuration_named, dictionary_named};
 pub use text::quote::{quote_ident, quote_literal};
 
 /// The result of a function's implementation.
@@ -341,6 +343,7 @@ pub fn all() -> impl Iterator<Item = &'static FuncDef> {
         .chain(number::integer::TABLES)
         .chain(number::float::TABLES)
         .chain(json::TABLES)
+        .chain(search::TABLES)
         .flatten()
         .chain(super::catalog_fns::REG.iter().flatten())
 }

@@ -8,7 +8,7 @@ use crate::inet::Inet;
 use crate::numeric::{Decimal, Numeric, NumericBinaryError, NumericError, fit_typmod};
 use crate::time::{Date, Interval, PgTimestamp, Time, TimeTz};
 use crate::types::{CompositeType, SqlType};
-use crate::{SqlError, SqlState, json};
+use crate::{SqlError, SqlState, json, search};
 use bytes::{BufMut, BytesMut};
 use std::fmt::Write;
 
@@ -145,7 +145,9 @@ fn read<'a>(
         | SqlType::RegProcedure
         | SqlType::RegOper
         | SqlType::RegOperator
-        | SqlType::RegCollation => Datum::Oid(reader.u32()?),
+        | SqlType::RegCollation
+        | SqlType::RegConfig
+        | SqlType::RegDictionary => Datum::Oid(reader.u32()?),
         SqlType::MzTimestamp => Datum::MzTimestamp(crate::timestamp_of_number(u64::from_be_bytes(
             reader.array()?,
         ))),
@@ -161,6 +163,10 @@ fn read<'a>(
             read_version("jsonpath", reader)?;
             Datum::String(arena.push_string(json::path::parse_path(read_str(reader)?)?))
         }
+        SqlType::TsVector => {
+            search::read_vector(reader.take(reader.rest.len())?)?.into_datum(arena)
+        }
+        SqlType::TsQuery => search::read_query(reader.take(reader.rest.len())?)?.into_datum(arena),
         SqlType::Enum(ty) => ty.parse(read_str(reader)?, arena)?,
         SqlType::Composite(ty) => read_composite(ty, reader, arena)?,
         SqlType::Void => Datum::String(""),
@@ -385,6 +391,8 @@ pub fn write_binary(ty: &SqlType, datum: Datum<'_>, out: &mut BytesMut) {
         Datum::Array(v) => write_array(ty, v, out),
         Datum::Record(v) => write_record(ty, v, out),
         Datum::Enum(v) => out.put_slice(v.label().as_bytes()),
+        Datum::TsVector(v) => search::write_vector(v, out),
+        Datum::TsQuery(v) => search::write_query(v, out),
         Datum::Jsonb(v) => {
             out.put_u8(json::BINARY_VERSION);
             write!(out, "{v}").expect("memory takes all text");

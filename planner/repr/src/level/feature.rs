@@ -231,5 +231,7 @@ features! {
         CheckOptions,
         /// The options of METHOD JWT that release 0.4.0 lacks, and certificates as its keys.
         JwtRuleOptions,
+        /// Text search, and indexes of trigrams.
+        TextSearch,
     }
 }

@@ -7,6 +7,7 @@ use crate::enumeration::EnumRef;
 use crate::inet::Inet;
 use crate::json::JsonbRef;
 use crate::numeric::{Numeric, PackedDecimal};
+use crate::search::{TsQueryRef, TsVectorRef};
 use crate::time::{Date, Interval, PgTimestamp, Time, TimeTz};
 
 /// Decodes packed datums one by one.
@@ -126,6 +127,14 @@ impl<'a> DatumIter<'a> {
         Datum::Citext(self.str(5, sized_length(self.rest)).unwrap_str())
     }
 
+    #[inline(never)]
+    fn text_search(&mut self, tag: u8) -> Datum<'a> {
+        match tag {
+            tag::TSVECTOR => Datum::TsVector(TsVectorRef::from_valid(self.sized())),
+            _ => Datum::TsQuery(TsQueryRef::from_valid(self.sized())),
+        }
+    }
+
     #[inline]
     fn interval(&mut self) -> Datum<'a> {
         let [m0, m1, m2, m3, d0, d1, d2, d3, micros @ ..] = self.fixed::<16>();
@@ -192,6 +201,7 @@ impl<'a> DatumIter<'a> {
             tag::INET => *slot = self.inet(),
             tag::TIMETZ => *slot = self.timetz(),
             tag::CITEXT => *slot = self.citext(),
+            tag::TSVECTOR | tag::TSQUERY => *slot = self.text_search(tag),
             tag::MZ_TIMESTAMP => *slot = Datum::MzTimestamp(u64::from_le_bytes(self.fixed())),
             tag::BYTES => {
                 let length = usize::from(self.rest[1]);
@@ -273,6 +283,8 @@ pub(super) fn variable_width(bytes: &[u8]) -> usize {
         tag::BYTES_LONG
         | tag::STRING_LONG
         | tag::CITEXT
+        | tag::TSVECTOR
+        | tag::TSQUERY
         | tag::ARRAY
         | tag::RECORD
         | tag::NUMERIC_LARGE

@@ -60,6 +60,8 @@ impl RowPacker {
             Datum::Inet(v) => self.push_fixed(tag::INET, v.pack()),
             Datum::TimeTz(v) => self.push_fixed(tag::TIMETZ, v.pack()),
             Datum::Citext(v) => self.push_sized(tag::CITEXT, v.as_bytes()),
+            Datum::TsVector(v) => self.push_sized(tag::TSVECTOR, v.as_bytes()),
+            Datum::TsQuery(v) => self.push_sized(tag::TSQUERY, v.as_bytes()),
             Datum::Oid(v) => self.push_oid(v),
             Datum::MzTimestamp(v) => self.push_fixed(tag::MZ_TIMESTAMP, v.to_le_bytes()),
             Datum::Array(v) => self.push_sized(tag::ARRAY, v.as_bytes()),

@@ -61,6 +61,9 @@ pub(super) const INET: u8 = 0x40;
 pub(super) const TIMETZ: u8 = 0x41;
 /// 4 bytes of length. From `Level(2)` on.
 pub(super) const CITEXT: u8 = 0x42;
+/// 4 bytes of length. Both from `Level(4)` on.
+pub(super) const TSVECTOR: u8 = 0x43;
+pub(super) const TSQUERY: u8 = 0x44;
 /// `STRING + n`: a string of n = 0..=127 bytes.
 pub(super) const STRING: u8 = 0x80;
 pub(super) const STRING_SHORT_MAX: usize = 127;

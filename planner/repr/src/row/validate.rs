@@ -6,6 +6,7 @@ use super::tag;
 use crate::array::ARRAY_DIMS_MAX;
 use crate::error::ReprError;
 use crate::numeric::{Numeric, SCALE_MAX, check_packed};
+use crate::search::{TsQueryRef, TsVectorRef};
 use crate::short_bytes::as_text;
 use crate::time::{Time, TimeTz};
 
@@ -118,6 +119,8 @@ impl<'a> Validator<'a> {
             tag::TIME => check_time(datum).map_err(malformed)?,
             tag::TIMETZ => check_timetz(&datum[1..]).map_err(malformed)?,
             tag::CITEXT => check_utf8(&datum[5..]).map_err(malformed)?,
+            tag::TSVECTOR => TsVectorRef::validate(&datum[5..]).map_err(malformed)?,
+            tag::TSQUERY => TsQueryRef::validate(&datum[5..]).map_err(malformed)?,
             tag::INET => check_inet(&datum[1..]).map_err(malformed)?,
             // Any bits are a value.
             _ => {}
@@ -182,6 +185,8 @@ fn variable_width(bytes: &[u8], offset: usize) -> Result<usize, ReprError> {
         tag::BYTES_LONG
         | tag::STRING_LONG
         | tag::CITEXT
+        | tag::TSVECTOR
+        | tag::TSQUERY
         | tag::ARRAY
         | tag::RECORD
         | tag::NUMERIC_LARGE

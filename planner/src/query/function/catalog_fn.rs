@@ -225,15 +225,21 @@ pub(crate) fn call_function(
         _ if name.starts_with("jsonb_path_") && name.ends_with("_tz") => {
             Err(unsupported_feature(format!("the function {name}")).at(at))
         }
-        "json_to_tsvector" | "jsonb_to_tsvector" => {
-            Err(unsupported_feature("text search in JSON").at(at))
-        }
-        "to_tsvector" | "ts_headline"
-            if args
-                .iter()
-                .any(|arg| matches!(arg.ty, SqlType::Json | SqlType::Jsonb)) =>
-        {
-            Err(unsupported_feature("text search in JSON").at(at))
+        "get_current_ts_config" if args.is_empty() => Ok(Typed::new(
+            func::text_search::default_configuration(),
+            SqlType::RegConfig,
+        )
+        .at(at)),
+        "show_limit" if args.is_empty() => Ok(Typed::new(
+            func::text_search::threshold("", SqlType::Float32),
+            SqlType::Float32,
+        )
+        .at(at)),
+        "ts_rewrite" if args.len() == 2 => {
+            let hint = "Call ts_rewrite with a target and a substitute.";
+            Err(unsupported_feature("ts_rewrite with the text of a query")
+                .with_hint(hint)
+                .at(at))
         }
         "timestamptz" if args.len() == 2 && matches!(args[1].ty, SqlType::TimeTz(_)) => {
             let date =

@@ -7,6 +7,7 @@ use crate::query::expr::json::{
     is_json_table_function, is_record_function, json_table_call, record_call,
 };
 use crate::query::function::lock_fn::listening_channels;
+use crate::query::function::search_rows;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use crate::types::fields::FieldNames;
@@ -86,6 +87,9 @@ pub fn is_table_function(name: &str) -> bool {
             | "mz_aclexplode"
             | "pg_partition_ancestors"
             | "pg_listening_channels"
+            | "ts_token_type"
+            | "ts_parse"
+            | "ts_debug"
     ) || is_json_table_function(name)
         || is_record_function(name)
 }
@@ -101,6 +105,9 @@ pub(crate) fn table_call(
     }
     if is_json_table_function(name) {
         return json_table_call(qcx, name, args, at);
+    }
+    if let Some(rows) = search_rows::named(name, &args) {
+        return search_rows::call(qcx, rows, args, at);
     }
     if let Some(texts) = func::citext::regex_arguments(&qcx.coercer(), name, &args)? {
         args = texts;

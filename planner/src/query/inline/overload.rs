@@ -242,6 +242,10 @@ fn overloads<'a>(
             }
         });
         let types: Vec<SqlType> = types.collect();
+        // Releases without pg_trgm let users define these functions, and their calls keep their meaning.
+        if by_name(&name.name).any(|builtin| builtin.source.starts_with("trigram_")) {
+            all.retain(|(earlier, of)| of.is_some() || earlier.args != types);
+        }
         let rank = |of: &Match<'_>| (of.function.schema, of.spreads);
         let is_hidden = all.iter().any(|(earlier, of)| {
             earlier.args == types && of.as_ref().map(rank) != Some(rank(&found))

@@ -246,6 +246,7 @@ fn has_order(func: &TableFunc) -> bool {
         | TableFunc::OptionsToTable
         | TableFunc::AclExplode
         | TableFunc::Periods
+        | TableFunc::Search(_)
         | TableFunc::GenerateSeriesInt32
         | TableFunc::GenerateSeriesInt64
         | TableFunc::GenerateSeriesNumeric

@@ -514,6 +514,8 @@ fn has_one_text(ty: &SqlType) -> bool {
             | SqlType::Json
             | SqlType::Jsonb
             | SqlType::JsonPath
+            | SqlType::TsVector
+            | SqlType::TsQuery
             | SqlType::Bit(_)
             | SqlType::VarBit(_)
     ) || is_string(ty)

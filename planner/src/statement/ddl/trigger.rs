@@ -5,12 +5,14 @@ pub mod dependencies;
 
 use crate::names::{Relation, item_desc};
 use crate::plans::{AlterPlan, DdlPlan, Plan};
+use crate::routine::vector_trigger;
+use crate::session::PG_CATALOG;
 use crate::session::SessionView;
 use crate::statement::connector::ingest::check_not_upstream;
 use crate::statement::query::item_kind;
 use catalog::functions::TypeRef;
 use catalog::grants::Privileges;
-use catalog::triggers::{Enabled, Event, Timing, Trigger};
+use catalog::triggers::{BuiltinTrigger, Enabled, Event, Timing, Trigger};
 use catalog::{Item, ItemKind, Subject};
 use repr::error::Result;
 use repr::{Feature, GlobalId, Notice, SqlError, SqlState};
@@ -216,6 +218,12 @@ fn new_trigger(
         deferral: create.deferral,
         enabled: Enabled::OnOrigin,
     };
+    if let Some(builtin) = trigger.builtin() {
+        // PostgreSQL reports wrong arguments only when the trigger fires.
+        for event in &trigger.events {
+            vector_trigger::body(builtin, &trigger, item, *event, &[])?;
+        }
+    }
     if let Some(sql) = &create.condition {
         // Positions would be those in the condition, not in the statement.
         let stored = condition::stored_text(session, item, &trigger, sql);
@@ -314,6 +322,18 @@ fn check_transition_tables(create: &CreateTrigger) -> Result<()> {
 }
 
 fn trigger_function(session: &SessionView<'_>, name: &ObjectName) -> Result<GlobalId> {
+    let written = Name::new(name)?;
+    let is_named = |of: &BuiltinTrigger| {
+        written.name == of.name()
+            && written
+                .schema
+                .as_deref()
+                .is_none_or(|schema| schema == PG_CATALOG)
+    };
+    if let Some(builtin) = BuiltinTrigger::ALL.into_iter().find(is_named) {
+        return Ok(builtin.id());
+    }
+
     let function = session.function(&FunctionName {
         keyword: RoutineKeyword::Function,
         name: name.clone(),

@@ -1,9 +1,8 @@
 //! The access methods of PostgreSQL's indexes, and their operator classes.
 //!
-//! GIN on arrays and `jsonb` columns of a table gives an inverted index, whatever its class. Every
-//! other index is an ordinary one: a method changes no answer. An index that PostgreSQL would refuse
-//! to create is refused here, too, so that dumps load there. The types of keys that are expressions
-//! are not checked.
+//! Some keys of GIN and GiST indexes on a table give inverted indexes: see `Catalog::is_inverted`. Every other
+//! index is an ordinary one: a method changes no answer. An index that PostgreSQL would refuse to create is
+//! refused here, too, so that dumps load there. The types of keys that are expressions are not checked.
 
 use crate::types::cast::{is_collatable, is_string};
 use repr::{SqlError, SqlState, SqlType};
@@ -54,6 +53,9 @@ const CLASSES: &[Class] = &[
     Class::usual(GIN, "array_ops", |ty| matches!(ty, SqlType::Array(_))),
     Class::usual(GIN, "jsonb_ops", |ty| *ty == SqlType::Jsonb),
     Class::named(GIN, "jsonb_path_ops", |ty| *ty == SqlType::Jsonb),
+    Class::usual(GIN, "tsvector_ops", |ty| *ty == SqlType::TsVector),
+    Class::usual(GIST, "tsvector_ops", |ty| *ty == SqlType::TsVector),
+    Class::usual(GIST, "tsquery_ops", |ty| *ty == SqlType::TsQuery),
     Class::named(GIN, "gin_trgm_ops", is_collatable),
     Class::named(GIST, "gist_trgm_ops", is_collatable),
     Class::named(GIST, "inet_ops", is_address),

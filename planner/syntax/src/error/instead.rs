@@ -36,9 +36,11 @@ const INSTEAD: &[(&str, &str)] = &[
         "CREATE TABLESPACE",
         "Leave the statement out: the node has one data directory.",
     ),
+    ("CREATE TEXT", BUILT_IN_CONFIGURATION),
+    ("ALTER TEXT", BUILT_IN_CONFIGURATION),
     (
-        "CREATE TEXT",
-        "Use ILIKE or regular expressions in place of text search.",
+        "a parameter of an operator class",
+        "Leave it out: it would not change the index.",
     ),
     (
         "CREATE PUBLICATION",
@@ -274,10 +276,6 @@ const INSTEAD: &[(&str, &str)] = &[
     ),
     ("a cast from", "Cast to text or integer first."),
     (
-        "text search in JSON",
-        "Use ILIKE or regular expressions on the text of a value.",
-    ),
-    (
         "the function jsonb_path_",
         "Use the function without _tz, and compare timestamps in SQL.",
     ),
@@ -340,3 +338,5 @@ pub(super) fn instead_of(feature: &str) -> &'static str {
     let known = INSTEAD.iter().find(|(begin, _)| feature.starts_with(begin));
     known.map_or(SYNTAX, |(_, hint)| hint)
 }
+
+const BUILT_IN_CONFIGURATION: &str = "Use a built-in configuration, which pg_ts_config lists. To ignore accents, call unaccent on the text.";

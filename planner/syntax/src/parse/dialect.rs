@@ -59,6 +59,7 @@ impl Dialect for Postgres {
             Token::Plus => (UnaryOperator::Plus, SIGN),
             Token::Tilde => (UnaryOperator::BitwiseNot, OTHER),
             Token::AtSign => (UnaryOperator::PGAbs, OTHER),
+            Token::DoubleExclamationMark => (UnaryOperator::PGPrefixFactorial, OTHER),
             Token::PGSquareRoot => (UnaryOperator::PGSquareRoot, OTHER),
             Token::PGCubeRoot => (UnaryOperator::PGCubeRoot, OTHER),
             _ => return operand(parser),
@@ -155,6 +156,7 @@ impl Dialect for Postgres {
             | Token::ExclamationMarkDoubleTilde
             | Token::ExclamationMarkDoubleTildeAsterisk
             | Token::DoubleEq
+            | Token::TwoWayArrow
             | Token::Spaceship => OTHER,
             Token::CustomBinaryOperator(name) if name == ALL_FIELDS => OPERAND - 1,
             // `:=` names an argument.

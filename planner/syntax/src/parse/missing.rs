@@ -25,6 +25,7 @@ const MISSING: &[(&str, &str, &str)] = &[
     ("MERGE", "OVERRIDING _ VALUE", "OVERRIDING in MERGE"),
     ("", "( TOAST .", "a storage parameter of TOAST"),
     ("", "TABLESAMPLE", "TABLESAMPLE"),
+    ("CREATE", "( SIGLEN", "a parameter of an operator class"),
     ("", "COLLATION FOR (", "COLLATION FOR"),
     ("", "FOR READ ONLY", "FOR READ ONLY"),
     ("CREATE", "REFRESH EVERY", "REFRESH EVERY"),

@@ -149,6 +149,8 @@ fn sort_prefix(value: Datum<'_>, buffer: &mut Vec<u8>) -> u64 {
             | Datum::Decimal(_)
             | Datum::Interval(_)
             | Datum::Inet(_)
+            | Datum::TsVector(_)
+            | Datum::TsQuery(_)
             | Datum::TimeTz(_)
             | Datum::Citext(_)
     );

@@ -5,13 +5,13 @@
 //! row together, and a row with several of the terms comes once.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
 use repr::{Diff, RowRef, Timestamp};
 
 use super::order::{CHECK_ROWS, KeepRunning};
-use super::{Batch, KeyBuffers, Shard, Term, TreeKey};
+use super::{Batch, KeyBuffers, SearchTerms, Shard, Term, TermRange, TreeKey};
 
 /// Sorting stops between pieces of this number of entries if the query no longer waits.
 const SORTED_AT_ONCE: usize = 1 << 18;
@@ -34,7 +34,7 @@ impl Postings {
                 next_check = row + entries.len() + CHECK_ROWS;
             }
             let terms = key.terms(batch.row(row), &mut terms).iter();
-            entries.extend(terms.map(|term| (u64::from(*term) << 32) | row as u64));
+            entries.extend(terms.map(|term| entry(*term, row)));
         }
         sort(&mut entries, go_on).then(|| Postings(entries.into()))
     }
@@ -43,11 +43,33 @@ impl Postings {
         size_of_val(&*self.0)
     }
 
-    fn of(&self, term: Term) -> &[u64] {
-        let term_of = |entry: &u64| (entry >> 32) as Term;
-        let rest = &self.0[self.0.partition_point(|entry| term_of(entry) < term)..];
-        &rest[..rest.partition_point(|entry| term_of(entry) == term)]
+    fn of(&self, terms: &TermRange) -> &[u64] {
+        let rest = &self.0[self
+            .0
+            .partition_point(|entry| term_of(*entry) < *terms.start())..];
+        &rest[..rest.partition_point(|entry| term_of(*entry) <= *terms.end())]
     }
+
+    fn has(&self, term: Term, row: usize) -> bool {
+        self.0.binary_search(&entry(term, row)).is_ok()
+    }
+
+    /// The list of each term in the range.
+    fn lists(&self, terms: &TermRange) -> impl Iterator<Item = &[u64]> + use<'_> {
+        let mut rest = self.of(terms);
+        std::iter::from_fn(move || {
+            let term = term_of(*rest.first()?);
+            rest.split_off(..rest.partition_point(|entry| term_of(*entry) == term))
+        })
+    }
+}
+
+fn entry(term: Term, row: usize) -> u64 {
+    (u64::from(term) << 32) | row as u64
+}
+
+fn term_of(entry: u64) -> Term {
+    (entry >> 32) as Term
 }
 
 fn row_of(entry: u64) -> usize {
@@ -97,26 +119,36 @@ impl Shard {
 }
 
 impl InvertedBatches {
-    /// How many rows have a term, old versions included.
-    pub fn count(&self, term: Term) -> u64 {
-        let lists = self.batches.iter().map(|(_, postings)| postings.of(term));
+    /// The terms of a range that rows have, ascending.
+    pub fn terms_in(&self, terms: &TermRange) -> BTreeSet<Term> {
+        let lists = self
+            .batches
+            .iter()
+            .flat_map(|(_, postings)| postings.lists(terms));
+        lists.map(|list| term_of(list[0])).collect()
+    }
+
+    /// How many entries the terms have, old versions included.
+    pub fn count(&self, terms: &TermRange) -> u64 {
+        let lists = self.batches.iter().map(|(_, postings)| postings.of(terms));
         lists.map(|list| list.len() as u64).sum()
     }
 
-    /// Calls `see` once with each stored row that has one of the terms, until it returns false or
-    /// the query no longer waits. A row's count is negative if the batches delete it from parts.
+    /// Calls `see` once with each stored row that has one of the terms and passes their filters, until it returns
+    /// false or the query no longer waits. A row's count is negative if the batches delete it from parts.
     pub fn scan(
         &self,
-        terms: &[Term],
+        terms: &SearchTerms,
         go_on: KeepRunning<'_>,
         mut see: impl FnMut(RowRef<'_>, Diff) -> bool,
     ) {
         let mut lists = BinaryHeap::new();
         for (number, (_, postings)) in self.batches.iter().enumerate() {
-            let heads = terms
+            let own = terms
+                .ranges()
                 .iter()
-                .map(|term| self.head(number, postings.of(*term)));
-            lists.extend(heads.flatten());
+                .flat_map(|range| postings.lists(range));
+            lists.extend(own.filter_map(|list| self.head(number, list, terms)));
         }
         let mut passed = 0usize;
         while let Some(&Reverse((row, ..))) = lists.peek() {
@@ -130,7 +162,7 @@ impl InvertedBatches {
                     count = count.wrapping_add(here);
                 }
                 lists.pop();
-                lists.extend(self.head(number, &list[1..]));
+                lists.extend(self.head(number, &list[1..], terms));
                 passed += 1;
                 if passed.is_multiple_of(CHECK_ROWS) && !go_on() {
                     return;
@@ -142,8 +174,17 @@ impl InvertedBatches {
         }
     }
 
-    fn head<'a>(&'a self, number: usize, list: &'a [u64]) -> Option<Head<'a>> {
-        let row = self.batches[number].0.row(row_of(*list.first()?));
+    /// A row has the same terms in every batch, so all batches skip the same rows.
+    fn head<'a>(&'a self, number: usize, list: &'a [u64], terms: &SearchTerms) -> Option<Head<'a>> {
+        let (batch, postings) = &self.batches[number];
+        // A binary search takes no longer for a frequent filter.
+        let passes = |entry: &u64| {
+            terms
+                .filters(term_of(*entry), u64::MAX)
+                .all(|filter| postings.has(filter, row_of(*entry)))
+        };
+        let list = &list[list.iter().position(passes)?..];
+        let row = batch.row(row_of(list[0]));
         Some(Reverse((row, number, list)))
     }
 }

@@ -1,5 +1,5 @@
-//! The terms of an inverted index: hashes of the parts of an array or a `jsonb` value. They are
-//! part of the format of parts.
+//! The terms of an inverted index: numbers that stand for the parts of a value. They are part of the format
+//! of parts.
 //!
 //! An array has a term for each element that is not NULL. A `jsonb` value has one for each scalar,
 //! together with the keys that lead to it, and one for each top-level key. Arrays do not count as
@@ -13,82 +13,41 @@
 //! So a value has every term of each value that it contains, and `?` looks for one term. The
 //! converse is not true, and hashes collide: the caller checks the rows that a search finds.
 //!
+//! A text has a term for each of its trigrams. A `tsvector` has two for each lexeme: a hash of all of it, and
+//! one with five bits of each of its first characters. So the lexemes that begin with a prefix have their terms
+//! of the second kind in one range. That term alone tells short ASCII lexemes apart, so they have no other.
+//!
 //! A value with too many parts has only the term [`OVERSIZED`], which every search reads.
 
-use fault_injection::Bug;
+mod search;
+
+pub use search::Search;
+pub(crate) use search::SearchTerms;
+
 use repr::json::JsonValue;
 use repr::{ArrayRef, Datum, JsonbRef};
+use std::ops::RangeInclusive;
+use text_search::trigram::{self, Trigram};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub(crate) type Term = u32;
+pub(crate) type TermRange = RangeInclusive<Term>;
 
 /// The only term of a value with more than [`PARTS_MAX`] parts. No hash equals it.
 pub(crate) const OVERSIZED: Term = 0;
 /// Limits the time and the entries that one row takes. Scalars, arrays and objects all count.
 const PARTS_MAX: usize = 1 << 14;
-/// Number of terms among which a search looks for the rarest, because counting one reads blocks.
-const COUNTED_TERMS_MAX: usize = 32;
+/// A longer text counts as having too many parts.
+const TEXT_BYTES_MAX: usize = 1 << 20;
+
+/// The characters of a lexeme that have bits in its term, and the number of those bits.
+const PREFIX_CHARS: u32 = 6;
+const CHAR_BITS: u32 = 5;
+/// Set in the terms of prefixes, and not in the hashes of lexemes.
+const PREFIX_MARK: Term = 1 << 31;
 
 /// The hash of the path of top-level values.
 const ROOT: u64 = 0;
-
-/// A condition on an array or a `jsonb` value that an inverted index serves.
-#[derive(Clone, Copy, Debug)]
-pub enum Search<'a> {
-    /// `column @> value`. On a `jsonb` column, an array of text stands for `?&`.
-    Contains(Datum<'a>),
-    /// `column && value`. On a `jsonb` column, an array of text stands for `?|`.
-    Overlaps(Datum<'a>),
-    /// `column ? key`.
-    HasKey(&'a str),
-}
-
-impl Search<'_> {
-    /// Ascending terms of which every matching row has one, or `None` if a row without terms can
-    /// match. `count` says how many rows have a term.
-    pub(crate) fn terms<E>(
-        &self,
-        mut count: impl FnMut(Term) -> Result<u64, E>,
-    ) -> Result<Option<Vec<Term>>, E> {
-        let mut found = Terms::default();
-        match *self {
-            Search::Contains(Datum::Null) | Search::Overlaps(Datum::Null) => {
-                return Ok(Some(vec![]));
-            }
-            Search::HasKey(key) => found.push_text(ROOT, key),
-            Search::Overlaps(Datum::Array(array)) => {
-                array.iter().for_each(|value| found.push_value(ROOT, value));
-            }
-            Search::Overlaps(_) => return Ok(None),
-            Search::Contains(value) => {
-                // A matching row has all terms, so those of a part of a large value are enough.
-                _ = match value {
-                    Datum::Array(array) => found.push_array(array),
-                    Datum::Jsonb(json) => found.push_document(json, Keys::WithoutScalars),
-                    _ => None,
-                };
-                let mut rarest: Option<(u64, Term)> = None;
-                let is_only = found.terms.len() == 1;
-                for &term in found.terms.iter().take(COUNTED_TERMS_MAX) {
-                    let rows = if is_only { 0 } else { count(term)? };
-                    rarest = rarest
-                        .filter(|least| least.0 <= rows)
-                        .or(Some((rows, term)));
-                    if rows <= 1 {
-                        break;
-                    }
-                }
-                if rarest.is_none() && Bug::GinMissesEmptyObject.is_active() {
-                    return Ok(Some(vec![OVERSIZED]));
-                }
-                return Ok(rarest.map(|(_, term)| vec![OVERSIZED, term]));
-            }
-        }
-        found.terms.push(OVERSIZED);
-        found.sort();
-        Ok(Some(found.terms))
-    }
-}
 
 /// Which top-level keys of a `jsonb` value get a term.
 #[derive(Clone, Copy, PartialEq)]
@@ -115,6 +74,14 @@ impl Terms {
         let complete = match value {
             Datum::Array(array) => self.push_array(array),
             Datum::Jsonb(json) => self.push_document(json, Keys::All),
+            Datum::TsVector(vector) => vector.iter().try_for_each(|lexeme| {
+                self.terms.extend([
+                    *prefix_terms(lexeme.text()).start(),
+                    lexeme_term(lexeme.text()),
+                ]);
+                self.count_part()
+            }),
+            Datum::String(text) => self.push_trigrams(text),
             // NULL matches nothing, and nobody reads values from before a change of the type.
             _ => Some(()),
         };
@@ -135,6 +102,13 @@ impl Terms {
     fn count_part(&mut self) -> Option<()> {
         self.parts += 1;
         (self.parts <= PARTS_MAX).then_some(())
+    }
+
+    fn push_trigrams(&mut self, text: &str) -> Option<()> {
+        (text.len() <= TEXT_BYTES_MAX).then_some(())?;
+        self.terms
+            .extend(trigram::of_text(text).into_iter().map(trigram_term));
+        (self.terms.len() <= PARTS_MAX).then_some(())
     }
 
     fn push_array(&mut self, array: ArrayRef<'_>) -> Option<()> {
@@ -209,4 +183,28 @@ impl Terms {
 /// The hash of a path with one more key.
 fn step(path: u64, key: &str) -> u64 {
     xxh3_64_with_seed(key.as_bytes(), path)
+}
+
+fn trigram_term(trigram: Trigram) -> Term {
+    trigram.bits() + OVERSIZED + 1
+}
+
+/// The terms of which every lexeme that begins with the text has one. The first is that of the text itself.
+fn prefix_terms(text: &str) -> TermRange {
+    let (mut term, mut free_bits) = (PREFIX_MARK, PREFIX_CHARS * CHAR_BITS);
+    for c in text.chars().take(PREFIX_CHARS as usize) {
+        free_bits -= CHAR_BITS;
+        // Zero stands for the end of a lexeme.
+        term |= (u32::from(c) % ((1 << CHAR_BITS) - 1) + 1) << free_bits;
+    }
+    term..=term | ((1 << free_bits) - 1)
+}
+
+fn lexeme_term(text: &str) -> Term {
+    match text.len() < PREFIX_CHARS as usize && text.is_ascii() {
+        true => *prefix_terms(text).start(),
+        false => {
+            (xxh3_64_with_seed(text.as_bytes(), ROOT) as Term & !PREFIX_MARK).max(OVERSIZED + 1)
+        }
+    }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use catalog::{Catalog, ItemKind};
 use plan::ComputedIndex;
-use repr::{Feature, GlobalId, SqlType};
+use repr::GlobalId;
 
 use crate::shard::{Layout, TreeKey};
 
@@ -13,7 +13,7 @@ use crate::shard::{Layout, TreeKey};
 pub enum TableIndex {
     /// All rows, in SQL's order of at least one column.
     Ordered { columns: Vec<usize> },
-    /// The rows by the parts of an array or a `jsonb` value; see [`super::Search`].
+    /// The rows by the parts of a value; see [`super::Search`].
     Inverted { column: usize },
     /// One of these with expressions in place of columns, or for a part of the rows.
     Computed(Arc<ComputedIndex>),
@@ -25,9 +25,9 @@ impl TableIndex {
         TableIndex::all_of(catalog, index).into_iter().next()
     }
 
-    /// Everything that serves an index. That is nothing if the index is not on a table. Only a GIN
-    /// index has several: one for each array or `jsonb` value, and then the order of the parts before
-    /// the first of these. Without planned expressions, only the index's plain columns count.
+    /// Everything that serves an index. That is nothing if the index is not on a table. Only an index
+    /// with inverted keys has several: one for each of these, and then the order of the parts before the
+    /// first. Without planned expressions, only the index's plain columns count.
     pub fn all_of(catalog: &Catalog, id: GlobalId) -> Vec<TableIndex> {
         if let Some(ttl) = catalog.rules.ttl_of(id)
             && let Some(table) = catalog.item(id)
@@ -47,15 +47,19 @@ impl TableIndex {
         if !computed.is_empty() {
             return computed;
         }
-        let is_gin = catalog.level.has(Feature::SparseTrees) && catalog.rules.is_gin(index.on, id);
-        let is_inverted = |column: &usize| {
-            let ty = table.columns.get(*column).map(|column| &column.ty);
-            is_gin && matches!(ty, Some(SqlType::Jsonb | SqlType::Array(_)))
+        let is_inverted = |&(place, column): &(usize, usize)| {
+            (table.columns.get(column))
+                .is_some_and(|column| catalog.is_inverted(index.on, id, (place, &column.ty)))
         };
-        let keys = index.keys.iter().map(|key| key.column);
+        let keys = index
+            .keys
+            .iter()
+            .enumerate()
+            .map(|(place, key)| Some((place, key.column?)));
         let inverted = keys.clone().flatten().filter(is_inverted);
-        let mut all = Vec::from_iter(inverted.map(|column| TableIndex::Inverted { column }));
-        let columns = Vec::from_iter(keys.map_while(|key| key.filter(|key| !is_inverted(key))));
+        let mut all = Vec::from_iter(inverted.map(|(_, column)| TableIndex::Inverted { column }));
+        let columns =
+            Vec::from_iter(keys.map_while(|key| Some(key.filter(|key| !is_inverted(key))?.1)));
         if !columns.is_empty() {
             all.push(TableIndex::Ordered { columns });
         }

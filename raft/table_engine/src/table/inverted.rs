@@ -5,7 +5,10 @@
 //! reads, from the index of the batches. It then fetches the row of each entry.
 //!
 //! The terms are read one after another. A row with several of them is returned for the least one,
-//! so a search remembers no rows.
+//! so a search remembers no rows. The entries of one term are in the order of their row keys, so its
+//! filters are read alongside, as in a merge join.
+
+use std::cmp::Ordering;
 
 use parts::{KeyRange, Merge, Result, Run, Scan};
 use repr::{Diff, RowPacker, RowRef, Timestamp};
@@ -13,8 +16,8 @@ use repr::{Diff, RowPacker, RowRef, Timestamp};
 use super::tail::BlockList;
 use super::{TreeReader, as_row, build};
 use crate::shard::{
-    InvertedBatches, KeepRunning, KeyBuffers, Projection, ROW_KEY_BYTES_MAX, Search, Shard, Term,
-    TreeKey,
+    InvertedBatches, KeepRunning, KeyBuffers, Projection, ROW_KEY_BYTES_MAX, Search, SearchTerms,
+    Shard, Term, TermRange, TreeKey,
 };
 
 type Visitor<'a> = &'a mut dyn FnMut(RowRef<'_>, Diff) -> bool;
@@ -63,8 +66,11 @@ impl InvertedIndex {
     }
 
     pub fn estimate(&self, search: &Search<'_>) -> Result<Option<u64>> {
-        let terms = search.terms(|term| self.count(term))?;
-        let total = |terms: Vec<Term>| terms.into_iter().map(|term| self.count(term)).sum();
+        let terms = search.terms(|terms| self.count(terms))?;
+        let total = |all: SearchTerms| {
+            let fetches = |range| Ok(all.fetches(range, self.count(range)?, self.shard.rows()));
+            all.ranges().iter().map(fetches).sum()
+        };
         terms.map(total).transpose()
     }
 
@@ -74,7 +80,7 @@ impl InvertedIndex {
         go_on: KeepRunning<'_>,
         see: Visitor<'_>,
     ) -> Result<()> {
-        let Some(terms) = search.terms(|term| self.count(term))? else {
+        let Some(terms) = search.terms(|terms| self.count(terms))? else {
             return self.scan_all(see);
         };
         let mut buffer = RowPacker::new();
@@ -84,19 +90,37 @@ impl InvertedIndex {
             return Ok(());
         };
         let mut of_row = KeyBuffers::default();
-        for &term in &terms {
-            let mut see_once = |row: RowRef<'_>, diff| {
-                let mut own = tree.projection.key.terms(row, &mut of_row).iter();
-                let least = own.find(|own| terms.binary_search(own).is_ok());
-                least != Some(&term) || see(row, diff)
-            };
-            let mut entries = self.entries(tree, term, go_on);
+        let is_read = |term: &&Term| {
+            let first = terms.ranges().partition_point(|range| range.end() < *term);
+            terms
+                .ranges()
+                .get(first)
+                .is_some_and(|range| range.contains(term))
+        };
+        for range in terms.ranges() {
+            let mut entries = self.entries(tree, range, go_on);
+            let mut filters = self.filters(tree, &terms, range, go_on)?;
             // A cancelled query may have left the entries of the tail incomplete.
             if !go_on() {
                 return Ok(());
             }
             while let Some(entry) = entries.next_group()? {
-                if !go_on() || !tree.fetch(entry.value, self.ts, &mut see_once)? {
+                if !go_on() {
+                    return Ok(());
+                }
+                if !all_have(&mut filters, entry.value)? {
+                    continue;
+                }
+                let mut see_once = |row: RowRef<'_>, diff| {
+                    let least = tree
+                        .projection
+                        .key
+                        .terms(row, &mut of_row)
+                        .iter()
+                        .find(is_read);
+                    least.is_none_or(|least| least.to_be_bytes() != entry.key) || see(row, diff)
+                };
+                if !tree.fetch(entry.value, self.ts, &mut see_once)? {
                     return Ok(());
                 }
             }
@@ -104,31 +128,50 @@ impl InvertedIndex {
         Ok(())
     }
 
-    /// How many entries have a term, old versions included.
-    fn count(&self, term: Term) -> Result<u64> {
-        let mut count = self.batches.count(term);
+    /// The filters of a range. One of several terms has none, because its row keys do not ascend.
+    fn filters(
+        &self,
+        tree: &InvertedTree,
+        terms: &SearchTerms,
+        range: &TermRange,
+        go_on: KeepRunning<'_>,
+    ) -> Result<Vec<TermCursor>> {
+        let term = *range.start();
+        if term != *range.end() || terms.filters(term, u64::MAX).next().is_none() {
+            return Ok(vec![]);
+        }
+        let open = |filter| TermCursor::new(self.entries(tree, &(filter..=filter), go_on));
+        terms.filters(term, self.count(range)?).map(open).collect()
+    }
+
+    /// How many entries the terms have, old versions included.
+    fn count(&self, terms: &TermRange) -> Result<u64> {
+        let mut count = self.batches.count(terms);
         if let Some(InvertedTree { runs, rows, .. }) = &self.tree {
             for run in runs {
-                count += parts::count(&*rows.store, run, &range_of(term))?;
+                count += parts::count(&*rows.store, run, &range_of(terms))?;
             }
         }
         Ok(count)
     }
 
-    /// The entries of the runs and of the tail that have a term.
-    fn entries(&self, tree: &InvertedTree, term: Term, go_on: KeepRunning<'_>) -> Merge {
+    /// The entries of the runs and of the tail that have one of the terms.
+    fn entries(&self, tree: &InvertedTree, terms: &TermRange, go_on: KeepRunning<'_>) -> Merge {
         let (mut tail, mut row_key) = (BlockList::default(), vec![]);
-        self.batches.scan(&[term], go_on, |row, diff| {
-            tail.push(parts::Entry {
-                key: &term.to_be_bytes(),
-                value: tree.projection.value(row, &mut row_key),
-                time: 0,
-                diff,
-            });
-            true
-        });
+        for term in self.batches.terms_in(terms) {
+            self.batches
+                .scan(&SearchTerms::only(term), go_on, |row, diff| {
+                    tail.push(parts::Entry {
+                        key: &term.to_be_bytes(),
+                        value: tree.projection.value(row, &mut row_key),
+                        time: 0,
+                        diff,
+                    });
+                    true
+                });
+        }
         let scan = Scan {
-            range: range_of(term),
+            range: range_of(terms),
             ..Scan::at(self.ts)
         };
         Merge::new(&tree.rows.store, &tree.runs, &tail.finish(), scan)
@@ -168,8 +211,47 @@ impl InvertedTree {
     }
 }
 
-fn range_of(term: Term) -> KeyRange {
-    starting_with(&term.to_be_bytes())
+/// A position among the entries of one term.
+struct TermCursor {
+    entries: Merge,
+    has_entry: bool,
+}
+
+impl TermCursor {
+    fn new(mut entries: Merge) -> Result<TermCursor> {
+        Ok(TermCursor {
+            has_entry: entries.advance()?,
+            entries,
+        })
+    }
+
+    /// Whether a row with this key has the term. The keys of successive calls must ascend.
+    fn has(&mut self, row_key: &[u8]) -> Result<bool> {
+        while self.has_entry {
+            let group = self.entries.group();
+            match group.value.cmp(row_key) {
+                Ordering::Less => self.has_entry = self.entries.advance()?,
+                order => return Ok(order.is_eq() && !group.updates.is_empty()),
+            }
+        }
+        Ok(false)
+    }
+}
+
+fn all_have(filters: &mut [TermCursor], row_key: &[u8]) -> Result<bool> {
+    for filter in filters {
+        if !filter.has(row_key)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn range_of(terms: &TermRange) -> KeyRange {
+    KeyRange {
+        start: terms.start().to_be_bytes().to_vec(),
+        ..starting_with(&terms.end().to_be_bytes())
+    }
 }
 
 fn starting_with(prefix: &[u8]) -> KeyRange {

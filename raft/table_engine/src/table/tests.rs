@@ -599,3 +599,21 @@ fn golden_keys_and_terms() {
     );
     assert_eq!(terms[1], [0x36598afa, 0x5c6b4c08]);
 }
+
+/// These bytes are in logs, snapshots and parts, too.
+#[test]
+fn golden_vectors_and_their_terms() {
+    let vector = repr::search::parse_vector("cat:1A,3 éléphant").expect("a vector");
+    let values = [Datum::TsVector(vector.as_ref()), Datum::String("Thé")];
+    let hex: String = Row::pack_slice(&values[..1])
+        .as_bytes()
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect();
+    let terms = values.map(|value| Terms::default().of(value).to_vec());
+    assert_eq!(
+        format!("{hex} {terms:x?}"),
+        "431d00000002000000030000000a38000063617401c00300c3a96cc3a97068616e74 \
+         [[40ae860f, 8e5c0000, a308d185], [127838, 202075, 207469, 6788c6]]"
+    );
+}

@@ -89,8 +89,11 @@ struct Route {
 }
 
 impl Route {
-    fn hash_of_row(&self, row: &Row) -> u64 {
-        KeyRange::with_key(&self.parts, row, |key| hash(key.iter().copied())).unwrap_or(ANY_KEY)
+    /// A row has several hashes if the route begins with a `tsvector`.
+    fn each_hash(parts: &[ScalarExpr], row: &Row, mut f: impl FnMut(u64)) {
+        if KeyRange::each_key(parts, row, |key| f(hash(key.iter().copied()))).is_none() {
+            f(ANY_KEY);
+        }
     }
 
     fn hash_of_range(&self, range: &KeyRange) -> u64 {
@@ -117,9 +120,10 @@ impl Route {
     fn deliver(&mut self, log: &Log, start: u64) {
         let mut hashes = BTreeSet::new();
         for number in start..log.end() {
-            let hash = self.hash_of_row(&log.get(number).1);
-            self.updates.insert((hash, number));
-            hashes.insert(hash);
+            Route::each_hash(&self.parts, &log.get(number).1, |hash| {
+                self.updates.insert((hash, number));
+                hashes.insert(hash);
+            });
         }
         for hash in hashes {
             let last = if hash == ANY_KEY { u64::MAX } else { hash };
@@ -173,8 +177,10 @@ impl Router {
         }
     }
 
+    /// The memory of the retained changes, with their entries in the routes.
     pub fn bytes(&self) -> usize {
-        self.log.bytes
+        let entries: usize = self.routes.iter().map(|route| route.updates.len()).sum();
+        self.log.bytes + entries * size_of::<(u64, u64)>()
     }
 
     pub fn append(&mut self, updates: impl Iterator<Item = Update>) {
@@ -192,9 +198,9 @@ impl Router {
         let log = &mut self.log;
         for (time, row, _) in log.updates.drain(..count) {
             for route in &mut self.routes {
-                route
-                    .updates
-                    .remove(&(route.hash_of_row(&row), log.first_number));
+                Route::each_hash(&route.parts, &row, |hash| {
+                    route.updates.remove(&(hash, log.first_number));
+                });
             }
             log.first_number += 1;
             log.bytes -= bytes_of(&row);

@@ -72,6 +72,8 @@ fn type_of(datum: Datum<'_>) -> SqlType {
         Datum::Inet(_) => SqlType::Inet,
         Datum::TimeTz(_) => SqlType::TimeTz(None),
         Datum::Citext(_) => SqlType::Citext,
+        Datum::TsVector(_) => SqlType::TsVector,
+        Datum::TsQuery(_) => SqlType::TsQuery,
         Datum::Oid(_) => SqlType::Oid,
         Datum::MzTimestamp(_) => SqlType::MzTimestamp,
         Datum::Array(array) => {

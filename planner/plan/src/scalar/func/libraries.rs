@@ -14,12 +14,14 @@ impl Func {
         };
         self.is_in(&[number::float::MATH, number::degrees::TABLE])
             || self.name().split('_').any(is_estimated)
+            || self.name().starts_with("ts_rank")
     }
 
     pub(crate) fn uses_unicode_tables(self) -> bool {
         let original = self.at_level(Level(0)).unwrap_or(self);
         matches!(original.name(), "lower" | "upper" | "initcap")
             || original.name().contains("textic")
+            || self.reads_words()
             || self.is_in(&[
                 text::regex::TABLE,
                 text::similar::TABLE,

@@ -42,7 +42,7 @@ static REPLACEMENTS: LazyLock<BTreeMap<char, &str>> = LazyLock::new(|| {
     pairs.collect()
 });
 
-fn unaccent(text: &str) -> String {
+pub(crate) fn unaccent(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     for c in text.chars().filter(|c| !is_mark(*c)) {
         if c.is_ascii() {

@@ -86,6 +86,8 @@ pub(crate) fn to_text(datum: Datum<'_>) -> usize {
         | Datum::Inet(_)
         | Datum::TimeTz(_)
         | Datum::Citext(_)
+        | Datum::TsVector(_)
+        | Datum::TsQuery(_)
         | Datum::Oid(_)
         | Datum::MzTimestamp(_)
         | Datum::Enum(_) => 0,

@@ -1,0 +1,69 @@
+//! The arguments of text search and of trigrams that SQL leaves out, because settings give them.
+
+use super::Signature;
+use crate::hir::HirScalar;
+use plan::scalar::Unmaterializable;
+use repr::SqlType;
+
+fn setting(name: &str, read: &str, ty: SqlType) -> HirScalar {
+    let text = HirScalar::Unmaterializable(Unmaterializable::Setting(name.to_owned()));
+    HirScalar::call(read, vec![text], ty)
+}
+
+pub(crate) fn default_configuration() -> HirScalar {
+    setting(
+        "default_text_search_config",
+        "ts_configuration_in",
+        SqlType::RegConfig,
+    )
+}
+
+/// The threshold of an operator that tests for similarity. `kind` begins the name of its setting.
+pub(crate) fn threshold(kind: &str, ty: SqlType) -> HirScalar {
+    setting(
+        &format!("pg_trgm.{kind}similarity_threshold"),
+        "text_to_value",
+        ty,
+    )
+}
+
+/// Turns the arguments of a signature into those of its function.
+pub(super) fn complete(signature: &Signature, args: &mut Vec<HirScalar>) {
+    if signature.func.starts_with("trigram_")
+        && matches!(signature.name, "%>" | "%>>" | "<->>" | "<->>>")
+    {
+        args.reverse();
+    }
+    match signature.func {
+        "to_tsvector"
+        | "to_tsquery"
+        | "plainto_tsquery"
+        | "phraseto_tsquery"
+        | "websearch_to_tsquery"
+        | "ts_headline"
+        | "json_to_tsvector"
+        | "json_ts_headline"
+            if signature.args[0] != SqlType::RegConfig =>
+        {
+            args.insert(0, default_configuration());
+        }
+        "ts_match_vq" => {
+            let readers = [
+                ("to_tsvector", SqlType::TsVector),
+                ("plainto_tsquery", SqlType::TsQuery),
+            ];
+            for ((arg, given), (read, ty)) in args.iter_mut().zip(&signature.args).zip(readers) {
+                if *given == SqlType::Text {
+                    *arg = HirScalar::call(read, vec![default_configuration(), arg.clone()], ty);
+                }
+            }
+        }
+        "unaccent_dict" if signature.args[0] == SqlType::RegDictionary => {
+            args[0] = HirScalar::call("ts_dictionary_out", vec![args[0].clone()], SqlType::Text);
+        }
+        "trigram_similar" => args.push(threshold("", SqlType::Float64)),
+        "trigram_word_similar" => args.push(threshold("word_", SqlType::Float64)),
+        "trigram_strict_similar" => args.push(threshold("strict_word_", SqlType::Float64)),
+        _ => {}
+    }
+}
