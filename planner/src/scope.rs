@@ -249,7 +249,7 @@ impl Scope {
             if self.witness(relation).is_some() {
                 continue;
             }
-            let candidate = Some(i).filter(|_| !column.ty.nullable);
+            let candidate = (!column.ty.nullable).then_some(i);
             match items.iter_mut().find(|(r, _)| Rc::ptr_eq(r, relation)) {
                 Some((_, witness)) => *witness = witness.or(candidate),
                 None => items.push((relation.clone(), candidate)),

@@ -274,7 +274,7 @@ mod tests {
     #[test]
     fn plain_records_are_split_like_all_others() {
         let mut plain = 0;
-        for escape in [b'"', b'\\', b','] {
+        for escape in *b"\"\\," {
             for (length, n) in (0..7).flat_map(|l| (0..1 << (2 * l)).map(move |n| (l, n))) {
                 let letter = |i: usize| ['é', ',', '"', '\\'][(n >> (2 * i)) & 3_usize];
                 let record: String = (0..length).map(letter).collect();

@@ -50,7 +50,7 @@ impl Monitor {
 /// nodes do not run it.
 pub async fn run(adapter: Arc<Adapter>) {
     let (mut detector, mut sampler) = (EventDetector::new(&adapter), Sampler::new(&adapter));
-    for round in 0u64.. {
+    for round in 0u64..=u64::MAX {
         if round.is_multiple_of(STORAGE_ROUNDS) {
             node::maintenance::status::update_metrics(adapter.env());
             node::membership::zones::update_metrics(adapter.env());

@@ -61,7 +61,7 @@ impl<'a> ArrayRef<'a> {
     /// The dimensions, outermost first.
     pub fn dims(self) -> impl ExactSizeIterator<Item = ArrayDim> + 'a {
         let header = &self.bytes[1..1 + DIM_BYTES * self.ndims()];
-        header.chunks_exact(DIM_BYTES).map(|chunk| {
+        header.as_chunks::<DIM_BYTES>().0.iter().map(|chunk| {
             let word = |at: usize| [chunk[at], chunk[at + 1], chunk[at + 2], chunk[at + 3]];
             ArrayDim {
                 lower_bound: i32::from_le_bytes(word(0)),

@@ -49,7 +49,7 @@ pub(super) fn build(
                     )),
                 );
             }
-            for pair in args.chunks_exact(2) {
+            for pair in args.as_chunks::<2>().0 {
                 built.push(key(coercer, pair[0].clone())?);
                 built.push(to_json(coercer, pair[1].clone(), binary)?);
             }

@@ -196,11 +196,11 @@ impl Headline<'_> {
     /// The entries from `first` to `last`, or up to the one with which they have so many words.
     fn take_words(&self, first: usize, last: usize, words: i64) -> Excerpt {
         let mut excerpt = Excerpt::at(first);
-        for at in first..=last {
+        for (at, entry) in (first..=last).zip(&self.entries[first..]) {
             if excerpt.words >= words {
                 break;
             }
-            excerpt.count(&self.entries[at], 1);
+            excerpt.count(entry, 1);
             excerpt.last = at;
         }
         excerpt

@@ -913,7 +913,7 @@ fn a_changed_result_type_is_told_as_postgres_tells_it() {
     raw.send(b'S', &[]).expect("sync");
     let answer = raw.until(b'Z').expect("an answer");
     let error = answer.iter().find(|m| m.tag == b'E').expect("an error");
-    let fields = [b'C', b'M', b'R'].map(|code| error.field(code));
+    let fields = b"CMR".map(|code| error.field(code));
     let expected = [
         "0A000",
         "cached plan must not change result type",

@@ -560,7 +560,7 @@ fn data_may_have_another_character_set() {
         raw.send(b'c', &[]).expect("CopyDone");
         let answer = raw.until(b'Z').expect("an answer");
         let error = answer.iter().find(|m| m.tag == b'E');
-        error.map(|error| [b'C', b'W'].map(|code| error.field(code).unwrap_or_default()))
+        error.map(|error| b"CW".map(|code| error.field(code).unwrap_or_default()))
     };
     assert_eq!(load("WIN1250", b"1\tP\xf8\xedli\x9a\n"), None);
     // The second byte is a backslash, but for the character set.

@@ -78,7 +78,7 @@ fn bad_data_is_located_and_loads_nothing() {
         raw.send(b'c', &[]).expect("CopyDone");
         let answer = raw.until(b'Z').expect("an answer");
         let error = answer.iter().find(|m| m.tag == b'E');
-        let told = error.map(|e| [b'C', b'M', b'W'].map(|code| e.field(code).unwrap_or_default()));
+        let told = error.map(|e| b"CMW".map(|code| e.field(code).unwrap_or_default()));
         let rows = raw.query("select k from t").expect("the session goes on");
         let rows = rows.iter().filter(|m| m.tag == b'D').count();
         raw.query("truncate t").expect("truncate");

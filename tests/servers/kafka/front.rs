@@ -293,7 +293,7 @@ fn behind_text(bytes: &[u8], at: usize) -> usize {
 /// answer has a key, two versions and an empty list of tags.
 fn with_old_versions(mut answer: Vec<u8>) -> Vec<u8> {
     let count = usize::from(answer[6]).saturating_sub(1);
-    for entry in answer[7..].chunks_exact_mut(7).take(count) {
+    for entry in answer[7..].as_chunks_mut::<7>().0.iter_mut().take(count) {
         for (api, version) in [
             (Api::Fetch, 4),
             (Api::ListOffsets, 2),

@@ -148,7 +148,7 @@ impl Neighbours {
     /// Sends requests for ever.
     pub async fn run(self: Arc<Self>) {
         let mut slow = BTreeSet::new();
-        for round in 0_u64.. {
+        for round in 0_u64..=u64::MAX {
             let members = self.env.group().status().borrow().members.clone();
             let own = self.env.node();
             let others: Vec<NodeId> = members

@@ -88,7 +88,7 @@ fn write_hex(bytes: &[u8], out: &mut dyn fmt::Write) -> fmt::Result {
     out.write_str("\\x")?;
     let mut buffer = [0; 128];
     for chunk in bytes.chunks(buffer.len() / 2) {
-        for (pair, byte) in buffer.chunks_exact_mut(2).zip(chunk) {
+        for (pair, byte) in buffer.as_chunks_mut::<2>().0.iter_mut().zip(chunk) {
             pair[0] = DIGITS[usize::from(byte >> 4)];
             pair[1] = DIGITS[usize::from(byte & 15)];
         }

@@ -158,13 +158,14 @@ impl Header<()> {
         if kind == Kind::Finite && scale > SCALE_MAX {
             return Err(NumericBinaryError::Scale);
         }
-        let groups =
-            digits
-                .chunks_exact(2)
-                .map(|pair| match u16::from_be_bytes([pair[0], pair[1]]) {
-                    digit @ ..10_000 => Ok(digit),
-                    _ => Err(NumericBinaryError::Digit),
-                });
+        let groups = digits
+            .as_chunks::<2>()
+            .0
+            .iter()
+            .map(|pair| match u16::from_be_bytes(*pair) {
+                digit @ ..10_000 => Ok(digit),
+                _ => Err(NumericBinaryError::Digit),
+            });
         Ok(Header {
             weight: weight as i16,
             kind,

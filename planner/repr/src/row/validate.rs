@@ -151,7 +151,7 @@ impl<'a> Validator<'a> {
             .get(1..1 + 8 * ndims)
             .ok_or(malformed("array header is cut short"))?;
         let mut expected = u64::from(ndims > 0);
-        for dim in header.chunks_exact(8) {
+        for dim in header.as_chunks::<8>().0 {
             let length = u32::from_le_bytes([dim[4], dim[5], dim[6], dim[7]]);
             // Lengths up to the body's keep the product from overflowing before it is compared.
             expected = expected

@@ -197,7 +197,7 @@ impl CopyPattern {
                         &set[end + 1..],
                     )
                 }
-                [c, after @ ..] => (one(vec![*c..=*c], false), after),
+                [c, after @ ..] => (one(ranges(&[*c]), false), after),
             };
             parts.push(part);
             rest = after;

@@ -9,7 +9,7 @@ pub(super) static TABLE: &[FuncDef] = &[
     // Two results of random() make one.
     FuncDef::strict("uuid_of_random", |_, _, a, _| {
         let mut bytes = [0; 16];
-        for (half, number) in bytes.chunks_exact_mut(8).zip(a) {
+        for (half, number) in bytes.as_chunks_mut::<8>().0.iter_mut().zip(a) {
             half.copy_from_slice(&spread(number.unwrap_float64()).to_be_bytes());
         }
         Ok(uuid(bytes, 4))

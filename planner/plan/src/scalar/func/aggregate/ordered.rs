@@ -50,7 +50,7 @@ pub(crate) fn compare_pairs<'a, 'b>(
     keys: impl Iterator<Item = (Datum<'a>, Datum<'b>)>,
     order: &str,
 ) -> Ordering {
-    for (code, (l, r)) in order.as_bytes().chunks_exact(2).zip(keys) {
+    for (code, (l, r)) in order.as_bytes().as_chunks::<2>().0.iter().zip(keys) {
         let ordering = match (l.is_null(), r.is_null()) {
             (true, true) => Ordering::Equal,
             (true, false) if code[1] == b'f' => Ordering::Less,

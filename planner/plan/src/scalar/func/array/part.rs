@@ -85,13 +85,10 @@ fn array_slices<'a>(
     a: &[Datum<'a>],
     arena: &'a RowArena,
 ) -> EvalResult<'a> {
-    let given = a[1..].chunks_exact(2);
-    let given = given.map(|range| {
-        (
-            range[0].unwrap_int32().into(),
-            range[1].unwrap_int32().into(),
-        )
-    });
+    let (given, _) = a[1..].as_chunks();
+    let given = given
+        .iter()
+        .map(|[lower, upper]| (lower.unwrap_int32().into(), upper.unwrap_int32().into()));
     slice(a[0].unwrap_array(), &given.collect::<Vec<Range>>(), arena)
 }
 
@@ -161,7 +158,7 @@ fn array_assign_slice<'a>(
     };
     let array = target(a[0]);
     let mut ranges = vec![];
-    for (n, given) in a[2..].chunks_exact(2).enumerate() {
+    for (n, given) in a[2..].as_chunks::<2>().0.iter().enumerate() {
         let (mut from, mut to) = (subscript(given[0])?, subscript(given[1])?);
         let (no_from, no_to) = (from == i64::from(i32::MIN), to == i64::from(i32::MAX));
         match array.dims().nth(n).map(whole) {

@@ -32,14 +32,14 @@ fn hash(bytes: &[u8], seed: u64) -> (u32, u32) {
         state[1] = state[1].wrapping_add(seed as u32);
         mix(&mut state);
     }
-    let mut blocks = bytes.chunks_exact(12);
-    for block in &mut blocks {
+    let (blocks, rest) = bytes.as_chunks();
+    for block in blocks {
         add(&mut state, block);
         mix(&mut state);
     }
     // The lowest byte of the last word is left to the length.
     let mut last = [0; 12];
-    for (at, byte) in blocks.remainder().iter().enumerate() {
+    for (at, byte) in rest.iter().enumerate() {
         last[if at < 8 { at } else { at + 1 }] = *byte;
     }
     add(&mut state, &last);
@@ -47,9 +47,9 @@ fn hash(bytes: &[u8], seed: u64) -> (u32, u32) {
     (state[2], state[1])
 }
 
-fn add(state: &mut [u32; 3], block: &[u8]) {
-    for (word, bytes) in state.iter_mut().zip(block.chunks_exact(4)) {
-        *word = word.wrapping_add(u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]));
+fn add(state: &mut [u32; 3], block: &[u8; 12]) {
+    for (word, bytes) in state.iter_mut().zip(block.as_chunks().0) {
+        *word = word.wrapping_add(u32::from_le_bytes(*bytes));
     }
 }
 

@@ -67,7 +67,7 @@ pub(super) static TABLE: &[FuncDef] = &[
     // The arguments alternate between text keys and results of `to_json`.
     FuncDef::null_aware("json_build_object", |_, _, a, arena| {
         let mut text = String::from("{");
-        for (i, pair) in a.chunks_exact(2).enumerate() {
+        for (i, pair) in a.as_chunks::<2>().0.iter().enumerate() {
             text.push_str(if i > 0 { ", " } else { "" });
             let Datum::String(key) = pair[0] else {
                 let message = format!("argument {} cannot be null", 2 * i + 1);
@@ -97,7 +97,7 @@ pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::null_aware("jsonb_build_object", |_, _, a, arena| {
         make(arena, |writer| {
             writer.begin_object()?;
-            for (i, pair) in a.chunks_exact(2).enumerate() {
+            for (i, pair) in a.as_chunks::<2>().0.iter().enumerate() {
                 let Datum::String(key) = pair[0] else {
                     let message = format!("argument {}: key must not be null", 2 * i + 1);
                     return Err(invalid(message));
@@ -504,7 +504,11 @@ fn pairs<'a>(a: &[Datum<'a>]) -> Result<Vec<(&'a str, Option<&'a str>)>, SqlErro
                 _ => return wrong("wrong number of array subscripts"),
             }
             let all: Vec<Option<&str>> = texts(a[0]).collect();
-            all.chunks_exact(2).map(|pair| (pair[0], pair[1])).unzip()
+            all.as_chunks::<2>()
+                .0
+                .iter()
+                .map(|pair| (pair[0], pair[1]))
+                .unzip()
         }
     };
     let pairs = keys.into_iter().zip(values);
