@@ -115,16 +115,26 @@ impl KeyRange {
 
     /// A row whose key cannot be computed lies in every range.
     pub fn contains(&self, row: &Row) -> bool {
-        let contains = |key: &mut [Datum<'_>]| {
-            if let [Datum::TsVector(vector), ..] = *key
-                && let Some(value) = self.equal_values().next().filter(|_| self.is_of_lexeme)
-            {
-                let key = Vec::from_iter([value].into_iter().chain(key[1..].iter().copied()));
-                return lexemes::stands_for(vector, value) && self.span.contains(&key);
+        let lexeme = self.equal_values().next().filter(|_| self.is_of_lexeme);
+        let contains = |key: &mut [Datum<'_>]| match (key.first(), lexeme) {
+            (Some(Datum::TsVector(vector)), Some(lexeme)) => {
+                lexemes::stands_for(*vector, lexeme) && self.contains_candidate(row)
             }
-            self.span.contains(key)
+            (_, _) => self.span.contains(key),
         };
         KeyRange::with_key(&self.key, row, contains).unwrap_or(true)
+    }
+
+    /// The same for a row that has the range's equal values among [its keys](KeyRange::each_key). This does not
+    /// compute a vector again, which may take long.
+    pub fn contains_candidate(&self, row: &Row) -> bool {
+        let Some(lexeme) = self.equal_values().next().filter(|_| self.is_of_lexeme) else {
+            return self.contains(row);
+        };
+        KeyRange::with_key(&self.key[1..], row, |rest| {
+            self.span.contains(&[&[lexeme], &*rest].concat())
+        })
+        .unwrap_or(true)
     }
 
     /// Calls `f` with each list of values by which a row can lie in a range with these equal parts. `None`

@@ -1,9 +1,34 @@
-//! The arguments of text search and of trigrams that SQL leaves out, because settings give them.
+//! How calls of text search and of trigrams are resolved: the arguments that settings give, and the names
+//! that users may have taken.
 
 use super::Signature;
 use crate::hir::HirScalar;
 use plan::scalar::Unmaterializable;
 use repr::SqlType;
+
+/// Whether a user's function of this name is preferred to the built-in ones. Releases without text search let
+/// users define these, and their calls keep their meaning.
+pub(crate) fn yields_to_users(name: &str) -> bool {
+    const NAMES: &str =
+        "numnode querytree setweight show_limit show_trgm strip get_current_ts_config";
+    let parts = ["tsvector", "tsquery", "similarity"];
+    name.starts_with("ts_")
+        || parts.iter().any(|part| name.contains(part))
+        || NAMES.split(' ').any(|own| own == name)
+}
+
+/// What to write in a maintained view in place of a call that reads this setting.
+pub(crate) fn instead_of_setting(name: &str) -> Option<&'static str> {
+    match name {
+        "default_text_search_config" => {
+            Some("Name the configuration, as in to_tsvector('english', body).")
+        }
+        _ if name.starts_with("pg_trgm.") => {
+            Some("Write the threshold, as in similarity(a, b) >= 0.3.")
+        }
+        _ => None,
+    }
+}
 
 fn setting(name: &str, read: &str, ty: SqlType) -> HirScalar {
     let text = HirScalar::Unmaterializable(Unmaterializable::Setting(name.to_owned()));

@@ -106,6 +106,7 @@ fn text_search_waits_for_all_nodes_to_know_it() {
             "create table u (a tsquery[])",
             "create table u (a regconfig)",
             "create view v as select to_tsvector('english', a) from t",
+            "create view v as select show_limit()",
             "create index on t using gin (to_tsvector('english', a))",
             "create materialized view m as select a from t where to_tsvector('english', a) @@ 'birch'",
             "create materialized view m as select similarity(a, 'beech') from t",

@@ -225,6 +225,9 @@ pub(crate) fn call_function(
         _ if name.starts_with("jsonb_path_") && name.ends_with("_tz") => {
             Err(unsupported_feature(format!("the function {name}")).at(at))
         }
+        "show_limit" if !qcx.session.catalog.level.has(repr::Feature::TextSearch) => {
+            Err(crate::mir::level::not_yet("function show_limit").at(at))
+        }
         "get_current_ts_config" if args.is_empty() => Ok(Typed::new(
             func::text_search::default_configuration(),
             SqlType::RegConfig,

@@ -109,9 +109,15 @@ pub(super) fn resolve(
         return Ok(None);
     };
     let types: Vec<SqlType> = values.iter().map(|value| value.ty.clone()).collect();
-    let (signatures, matches): (Vec<_>, Vec<_>) = overloads(qcx, &name, &functions, &notations)
-        .into_iter()
-        .unzip();
+    let candidates = |with_builtins| -> (Vec<_>, Vec<_>) {
+        overloads(qcx, &name, &functions, &notations, with_builtins)
+            .into_iter()
+            .unzip()
+    };
+    let (signatures, matches) = func::text_search::yields_to_users(&name.name)
+        .then(|| candidates(false))
+        .filter(|(own, _)| !matches!(func::select(own, &types), Choice::None))
+        .unwrap_or_else(|| candidates(true));
     let chosen = match func::select(&signatures, &types) {
         Choice::One(chosen) => Some(chosen),
         Choice::None if by_name(&name.name).next().is_some() => None,
@@ -206,6 +212,7 @@ fn overloads<'a>(
     name: &Name,
     functions: &[&'a Arc<UserFunction>],
     notations: &[Notation],
+    with_builtins: bool,
 ) -> Vec<(Signature, Option<Match<'a>>)> {
     let signature = |args, variadic| Signature {
         name: "",
@@ -215,7 +222,7 @@ fn overloads<'a>(
         func: "",
     };
     let is_plain = name.schema.is_none() && notations.iter().all(|n| *n == Notation::Positional);
-    let builtin = by_name(&name.name).filter(|_| is_plain);
+    let builtin = by_name(&name.name).filter(|_| with_builtins && is_plain);
     let mut all: Vec<(Signature, Option<Match<'a>>)> = builtin
         .map(|f| (signature(f.args.clone(), f.variadic), None))
         .collect();
@@ -242,10 +249,6 @@ fn overloads<'a>(
             }
         });
         let types: Vec<SqlType> = types.collect();
-        // Releases without pg_trgm let users define these functions, and their calls keep their meaning.
-        if by_name(&name.name).any(|builtin| builtin.source.starts_with("trigram_")) {
-            all.retain(|(earlier, of)| of.is_some() || earlier.args != types);
-        }
         let rank = |of: &Match<'_>| (of.function.schema, of.spreads);
         let is_hidden = all.iter().any(|(earlier, of)| {
             earlier.args == types && of.as_ref().map(rank) != Some(rank(&found))

@@ -2,6 +2,7 @@
 
 use super::policy::options::{check_readers_protected, view_security};
 use super::temporary::TemporaryPlan;
+use crate::func::text_search::instead_of_setting;
 use crate::lower::lower;
 use crate::mir::level::not_yet;
 use crate::mir::visit_scalars;
@@ -280,7 +281,7 @@ pub(super) fn check_materializable(session: &SessionView<'_>, mir: &Mir) -> Resu
 /// temporal filter: the optimizer decides.
 fn check_scalars(mir: &Mir, level: Level) -> Result<(), SqlError> {
     let (mut found, mut labels, mut runs_statements) = (None, false, false);
-    let (mut now_in_filter, mut now_elsewhere) = (false, false);
+    let (mut now_in_filter, mut now_elsewhere, mut of_search) = (false, false, None);
     mir.visit(&mut |node| {
         visit_scalars(node, &mut |scalar| {
             scalar.visit(&mut |e| {
@@ -291,6 +292,13 @@ fn check_scalars(mir: &Mir, level: Level) -> Result<(), SqlError> {
                         let is_filter = matches!(node, Mir::Filter { .. });
                         now_in_filter |= is_filter;
                         now_elsewhere |= !is_filter;
+                    } else if let Unmaterializable::Setting(name) = value
+                        && let Some(hint) = instead_of_setting(name)
+                    {
+                        of_search = Some(SqlError::unsupported(
+                            &format!("a maintained view that depends on {name}"),
+                            hint,
+                        ));
                     } else {
                         found = Some(function_name(value));
                     }
@@ -313,6 +321,9 @@ fn check_scalars(mir: &Mir, level: Level) -> Result<(), SqlError> {
             labels |= columns.iter().any(|column| column.ty.as_enum().is_some());
         }
     });
+    if let Some(error) = of_search {
+        return Err(error);
+    }
     if runs_statements {
         return Err(
             unsupported_feature("maintaining a plain view whose function runs statements").with_hint(

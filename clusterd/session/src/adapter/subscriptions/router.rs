@@ -111,9 +111,12 @@ impl Route {
         let found = self
             .updates
             .range((hash, numbers.start)..(hash, numbers.end));
-        found
-            .map(|(_, number)| *number)
-            .filter(|number| range.contains(&log.get(*number).1))
+        found.map(|(_, number)| *number).filter(move |number| {
+            match self.parts.is_empty() || hash == ANY_KEY {
+                true => range.contains(&log.get(*number).1),
+                false => range.contains_candidate(&log.get(*number).1),
+            }
+        })
     }
 
     /// Indexes the changes from a number on, and wakes the watchers that they hit.
