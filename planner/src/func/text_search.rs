@@ -17,7 +17,7 @@ pub(crate) fn yields_to_users(name: &str) -> bool {
         || NAMES.split(' ').any(|own| own == name)
 }
 
-/// What to write in a maintained view in place of a call that reads this setting.
+/// The hint for a maintained view that reads this setting.
 pub(crate) fn instead_of_setting(name: &str) -> Option<&'static str> {
     match name {
         "default_text_search_config" => {
