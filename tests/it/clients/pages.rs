@@ -323,6 +323,48 @@ fn the_error_of_one_group_spares_the_readers_of_others() {
     });
 }
 
+/// The node's stream of the table begins after the error, so only a dataflow has the changes before it.
+#[test]
+fn a_subscriber_that_lags_behind_is_spared_the_error_of_another_group() {
+    run(async {
+        let (node, sql) = start(
+            "create table lines (owner int not null, amount int, cents int) with (retain history for '1 hour');
+             insert into lines values (7, 2, 21), (8, 1, 1);
+             create materialized view spent with (retain history for '1 hour') as
+               select owner, sum(amount * cents) as total from lines group by owner;
+             alter materialized view spent enable row level security;
+             create policy own on spent using (owner = user_id());
+             grant select on spent to app_user",
+        ).await;
+        let before = column(&sql, "select mz_now() from spent limit 1").await;
+        let writes = [
+            "insert into lines values (8, 50000, 50000)",
+            "insert into lines values (7, 1, 1)",
+        ];
+        all(&sql, &writes).await;
+        let current = page(&node, 7, &["select total from spent"]).await;
+        assert_eq!(current.rows(0).line(), "43");
+
+        let declare = format!("declare c cursor for subscribe spent as of {before}");
+        let (spared, culprit) = (session(&node, 7).await, session(&node, 8).await);
+        all(&spared, &["begin", &declare]).await;
+        all(&culprit, &["begin", &declare]).await;
+        let mut changes = String::new();
+        for _ in 0..3 {
+            changes += &column(&spared, "fetch 1 c").await;
+        }
+        for change in ["|1|7|42", "|-1|7|42", "|1|7|43"] {
+            assert!(changes.contains(change), "{changes}");
+        }
+        // The initial row may come before the error.
+        let mut state = culprit.state("fetch 1 c").await;
+        if state == "00000" {
+            state = culprit.state("fetch 1 c").await;
+        }
+        assert_eq!(state, "22003");
+    });
+}
+
 #[test]
 fn sort_keys_have_the_order_of_the_query() {
     run(async {

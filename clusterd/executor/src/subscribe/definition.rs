@@ -30,6 +30,8 @@ pub(super) struct Definition {
     pub is_plain: bool,
     /// Whether it is read at times at which the catalog's constraints may not hold.
     pub any_time: bool,
+    /// [Failed views](crate::query::failed_views) that every plan of the query computes from their inputs.
+    pub failed_views: BTreeSet<GlobalId>,
     pub types: Vec<ColumnType>,
     pub cluster: ClusterId,
     pub format: FormatCtx,
@@ -82,6 +84,7 @@ impl Definition {
             named: plan.mir.depends_on(),
             is_plain: is_plain(&plan.mir, catalog),
             any_time,
+            failed_views: BTreeSet::new(),
             types: plan.desc.types.clone(),
             cluster,
             format: values.view.eval.format,
@@ -131,6 +134,7 @@ impl Definition {
             export,
             cluster: self.cluster,
             skipped,
+            failed_views: self.failed_views.clone(),
             any_time: self.any_time,
             is_past: false,
         }

@@ -224,7 +224,7 @@ impl Driver {
         let needs_rows = interval.with_snapshot || plan.may_fail();
         let mut started = follower.start(needs_rows.then_some(bytes_max)).await;
         if let Err(Interruption::Failed(error)) = &started
-            && let Some(mut other) = Box::pin(follower.around_error(error, false)).await
+            && let Some(mut other) = Box::pin(follower.around_error(error)).await
             && let Ok(first) = other.start(Some(bytes_max)).await
         {
             (follower, started) = (other, Ok(first));
@@ -337,14 +337,7 @@ impl Driver {
         let mut permit = None;
         if plan.is_current(catalog) {
             match interruption {
-                Interruption::Failed(error) => {
-                    let Some(mut other) = follower.around_error(&error, true).await else {
-                        return Err(error);
-                    };
-                    // A failure of the new follower's own rows comes with its next step.
-                    other.start(None).await.map_err(|_| error)?;
-                    return Ok(Source::Shared(other));
-                }
+                Interruption::Failed(error) => return self.avoid(error, &plan, None).await,
                 Interruption::Unavailable(error) if error.kind() == ErrorKind::OutOfMemory => {
                     permit = Some(self.config.subscriber.dataflow_permit()?);
                 }
@@ -376,6 +369,31 @@ impl Driver {
             }
         }
         self.bridge(plan, self.rest(), permit).await
+    }
+
+    /// Continues without the views that hold this error, or else returns it.
+    async fn avoid(
+        &self,
+        error: SqlError,
+        plan: &SharedPlan,
+        permit: Option<DataflowPermit>,
+    ) -> Result<Source> {
+        let Some(plan) = plan
+            .around_error(&self.config.subscriber, &error, true)
+            .await
+        else {
+            return Err(error);
+        };
+        let interval = if self.upper > self.config.interval.as_of {
+            // A failure of the new follower's own rows comes with its next step.
+            if let Some(follower) = self.new_follower(&plan, &self.latest()).await {
+                return Ok(Source::Shared(follower));
+            }
+            self.rest()
+        } else {
+            self.config.interval
+        };
+        self.bridge(plan, interval, permit).await.map_err(|_| error)
     }
 
     /// Queues the changes up to a switch and the difference at it, if the results before and after it are
@@ -466,18 +484,21 @@ impl Driver {
         let clock = Arc::clone(&self.config.subscriber.adapter().host().clock);
         let mut lasting = clock.sleep(SHORT_BRIDGE);
         loop {
-            let SubscribeBatch { updates, upper, .. } = {
+            let batch = {
                 let mut next = pin!(changes.next());
                 tokio::select! {
                     biased;
                     () = &mut lasting, if permit.is_none() => {
                         permit = Some(self.config.subscriber.dataflow_permit()?);
-                        next.await?
+                        next.await
                     }
-                    batch = &mut next => batch?,
+                    batch = &mut next => batch,
                 }
             };
-
+            let SubscribeBatch { updates, upper, .. } = match (batch, &plan) {
+                (Err(error), Some(plan)) => return self.avoid(error, plan, permit).await,
+                (batch, _) => batch?,
+            };
             let mut updates = updates?;
             updates
                 .iter_mut()
@@ -537,6 +558,7 @@ impl Driver {
             let definition = Definition {
                 named: named.clone(),
                 is_plain: old.definition.is_plain,
+                failed_views: old.definition.failed_views.clone(),
                 ..stages.definition(state.catalog())?
             };
             SharedPlan::new(definition, *execution, subscriber.adapter(), state)

@@ -25,7 +25,6 @@ use super::small_delta::{self, DeltaInputs, SharedRows};
 use super::subscriber::Subscriber;
 use super::summary::Summary;
 use crate::prepare::block_in_place_if;
-use crate::query::failed_views::is_of_expression;
 use crate::query::missing_index::missing_index;
 use crate::query::recorded::{RecordedQuery, RecordedRows, WorkLimit};
 use crate::query::view::TableView;
@@ -269,23 +268,12 @@ impl Follower {
         }
     }
 
-    /// A follower from the same time on that does not read the views with this error, if there can be one.
-    /// It has not started. `may_be_gone`: the views may have recovered since.
-    pub async fn around_error(&self, error: &SqlError, may_be_gone: bool) -> Option<Follower> {
-        let (plan, adapter) = (&self.plan, self.subscriber.adapter());
-        if !is_of_expression(error) {
-            return None;
-        }
-        let failed = plan.failed_views(adapter).await;
-        let failed = if failed.is_empty() && may_be_gone {
-            plan.maintained()
-        } else {
-            failed
-        };
+    /// A follower from the same time on, by [`SharedPlan::around_error`]. It has not started.
+    pub async fn around_error(&self, error: &SqlError) -> Option<Follower> {
         let plan = self
-            .subscriber
-            .plan(|| plan.without(failed, adapter))
-            .ok()??;
+            .plan
+            .around_error(&self.subscriber, error, false)
+            .await?;
         Some(Follower::new(
             &self.subscriber,
             &plan,

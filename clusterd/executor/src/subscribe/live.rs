@@ -324,7 +324,7 @@ impl BoundLiveQuery {
             let mut query = query_at(now);
             let mut first = query.follower.start(Some(FIRST_ROWS_BYTES_MAX)).await;
             if let Err(Interruption::Failed(error)) = &first
-                && let Some(other) = query.follower.around_error(error, false).await
+                && let Some(other) = query.follower.around_error(error).await
             {
                 query.follower = other;
                 first = query.follower.start(Some(FIRST_ROWS_BYTES_MAX)).await;

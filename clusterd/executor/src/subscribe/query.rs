@@ -17,6 +17,8 @@ pub struct Query {
     pub cluster: ClusterId,
     /// Arrangements that must not be read.
     pub skipped: BTreeSet<GlobalId>,
+    /// Views that are computed from their inputs, because they hold errors.
+    pub failed_views: BTreeSet<GlobalId>,
     /// Whether the subscription begins at a time at which the catalog's constraints may not hold.
     pub any_time: bool,
     /// Whether the subscription ends by the time of the catalog, so that no later change concerns
@@ -105,7 +107,8 @@ impl Query {
     }
 
     fn optimize(&self, mut oracle: CatalogOracle<'_>) -> Result<DataflowExec> {
-        oracle.skipped.clone_from(&self.skipped);
+        oracle.skipped = &self.skipped | &self.failed_views;
+        oracle.shielded.clone_from(&self.failed_views);
         let name = format!("subscribe {}", self.export.id());
         let mir = self.mir.clone();
         optimize_dataflow(&name, mir, &self.export, &oracle, self.cluster)

@@ -3,9 +3,10 @@
 use super::definition::{Definition, Interval};
 use super::query::Query;
 use super::small_delta::SmallDelta;
+use super::subscriber::Subscriber;
 use super::summary::Summary;
 use crate::prepare::compile::ViewDefinitions;
-use crate::query::failed_views::{failed_views, selects_rows};
+use crate::query::failed_views::{failed_views, is_of_expression, selects_rows};
 use batch_executor::TimeWindow;
 use catalog::{Catalog, Item};
 use optimizer::optimize::{
@@ -19,7 +20,7 @@ use plan::{Mfp, Mir};
 use planner::mir::time::reads_time;
 use planner::mir::{bind_settings, visit_scalars};
 use repr::error::Result;
-use repr::{ClusterId, GlobalId, ShardId, Timestamp};
+use repr::{ClusterId, GlobalId, ShardId, SqlError, Timestamp};
 use session::adapter::Adapter;
 use session::adapter::subscriptions::{Digest, Stream, digest};
 use state::State;
@@ -74,17 +75,7 @@ impl SharedPlan {
         adapter: &Adapter,
         state: &State,
     ) -> Result<Option<SharedPlan>> {
-        SharedPlan::skipping(definition, execution, adapter, state, &BTreeSet::new())
-    }
-
-    fn skipping(
-        definition: Definition,
-        execution: Execution,
-        adapter: &Adapter,
-        state: &State,
-        skipped: &BTreeSet<GlobalId>,
-    ) -> Result<Option<SharedPlan>> {
-        let Some((mut mir, mut indexes)) = optimize(&definition, adapter, skipped)? else {
+        let Some((mut mir, mut indexes)) = optimize(&definition, adapter)? else {
             return Ok(None);
         };
         bind_settings(&mut mir, &definition.format);
@@ -146,11 +137,26 @@ impl SharedPlan {
         }))
     }
 
-    /// The views and indexes below the query that hold the errors of rows now.
-    pub async fn failed_views(&self, adapter: &Adapter) -> BTreeSet<GlobalId> {
+    /// A plan that does not read the views with this error, if there can be one. `may_be_gone`: the views
+    /// may have recovered since.
+    pub async fn around_error(
+        &self,
+        subscriber: &Subscriber,
+        error: &SqlError,
+        may_be_gone: bool,
+    ) -> Option<Arc<SharedPlan>> {
+        if !is_of_expression(error) {
+            return None;
+        }
+        let adapter = subscriber.adapter();
         let read = self.items.iter().map(|item| item.id).collect();
         let now = adapter.env().storage().view().last_ts();
-        failed_views(adapter, &self.definition.catalog, read, now).await
+        let mut failed = failed_views(adapter, &self.definition.catalog, read, now).await;
+        if failed.is_subset(&self.definition.failed_views) && may_be_gone {
+            failed = self.maintained();
+        }
+        failed.extend(&self.definition.failed_views);
+        subscriber.plan(|| self.without(failed, adapter)).ok()?
     }
 
     /// The plan that deltas run.
@@ -170,7 +176,7 @@ impl SharedPlan {
     }
 
     /// All views and indexes below the query.
-    pub fn maintained(&self) -> BTreeSet<GlobalId> {
+    fn maintained(&self) -> BTreeSet<GlobalId> {
         self.items
             .iter()
             .filter(|item| item.plan().is_some())
@@ -180,7 +186,7 @@ impl SharedPlan {
 
     /// A plan that computes the [failed views](crate::query::failed_views) from their inputs. `None` unless
     /// the query selects among their rows.
-    pub fn without(
+    fn without(
         &self,
         failed: BTreeSet<GlobalId>,
         adapter: &Adapter,
@@ -192,14 +198,11 @@ impl SharedPlan {
             return Ok(None);
         }
         let state = adapter.env().storage().view();
-        let plan = SharedPlan::skipping(
-            self.definition.clone(),
-            self.execution,
-            adapter,
-            &state,
-            &failed,
-        )?;
-        let plan = plan
+        let definition = Definition {
+            failed_views: failed.clone(),
+            ..self.definition.clone()
+        };
+        let plan = SharedPlan::new(definition, self.execution, adapter, &state)?
             .filter(|plan| plan.needs_dataflow.is_none() && plan.digest != self.digest)
             .map(Arc::new);
         *self.detour.lock() = plan.clone().map(|plan| (failed, plan));
@@ -376,19 +379,15 @@ impl Input {
     }
 }
 
-fn optimize(
-    definition: &Definition,
-    adapter: &Adapter,
-    skipped: &BTreeSet<GlobalId>,
-) -> Result<Option<(Mir, QueryInputs)>> {
+fn optimize(definition: &Definition, adapter: &Adapter) -> Result<Option<(Mir, QueryInputs)>> {
     let (definitions, built) = (
         ViewDefinitions::maintained(definition.any_time),
         adapter.clusters().built_indexes(),
     );
     let mut oracle = CatalogOracle::new(&definition.catalog, &definitions);
     oracle.built = Some(&built.indexes);
-    oracle.skipped.clone_from(skipped);
-    oracle.shielded.clone_from(skipped);
+    oracle.skipped.clone_from(&definition.failed_views);
+    oracle.shielded.clone_from(&definition.failed_views);
     let options = SelectOptions {
         cluster: definition.cluster,
         execution: Execution::Auto,

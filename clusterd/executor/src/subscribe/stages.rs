@@ -202,6 +202,7 @@ impl Stages {
             catalog: Arc::clone(catalog),
             is_plain: self.view.is_some(),
             any_time: true,
+            failed_views: BTreeSet::new(),
             types: self.nullable_types(),
             cluster: self.cluster,
             format: self.format,
