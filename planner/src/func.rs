@@ -8,6 +8,7 @@ mod aggregate;
 pub(crate) mod citext;
 pub mod json;
 mod operator;
+pub(crate) mod range;
 mod reference;
 mod resolve;
 #[cfg(test)]
@@ -29,7 +30,7 @@ use crate::types::equality::check_equality;
 use crate::types::missing::unsupported_function;
 use plan::scalar::Unmaterializable;
 use repr::error::Cause;
-use repr::{Datum, SqlError, SqlState, SqlType, TimeZone};
+use repr::{Datum, RangeKind, SqlError, SqlState, SqlType, TimeZone};
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::OnceLock;
@@ -61,12 +62,20 @@ pub(crate) fn parse_signatures(text: &'static str) -> Vec<Signature> {
     text.lines()
         .map(str::trim)
         .filter(|l| !l.is_empty() && !l.starts_with("# ") && !l.starts_with(": "))
-        .map(parse_line)
+        .flat_map(|line| {
+            let kinds = if range::is_generic(line) {
+                &RangeKind::ALL[..]
+            } else {
+                &RangeKind::ALL[..1]
+            };
+            kinds.iter().map(move |kind| parse_line(line, *kind))
+        })
         .collect()
 }
 
-/// `name(type, type) result implementation`; `variadic type` as the last argument.
-fn parse_line(line: &'static str) -> Signature {
+/// `name(type, type) result implementation`; `variadic type` as the last argument. A line about any range
+/// becomes one about ranges of this kind.
+fn parse_line(line: &'static str, kind: RangeKind) -> Signature {
     let fail = || -> ! { panic!("bad line in a table of functions: {line}") };
     let Some((name, rest)) = line.split_once('(') else {
         fail()
@@ -78,6 +87,11 @@ fn parse_line(line: &'static str) -> Signature {
     let (Some(ret), Some(func)) = (words.next(), words.next()) else {
         fail()
     };
+    let type_named = |name| {
+        range::concrete_type(line, name, kind)
+            .or_else(|| SqlType::from_typname(name))
+            .unwrap_or_else(|| fail())
+    };
     let mut variadic = false;
     let args = args
         .split(',')
@@ -88,16 +102,22 @@ fn parse_line(line: &'static str) -> Signature {
                 .strip_prefix("variadic ")
                 .inspect(|_| variadic = true)
                 .unwrap_or(arg);
-            SqlType::from_typname(arg).unwrap_or_else(|| fail())
+            type_named(arg)
         })
         .collect();
     Signature {
         name,
         args,
         variadic,
-        ret: SqlType::from_typname(ret).unwrap_or_else(|| fail()),
+        ret: type_named(ret),
         func,
     }
+}
+
+/// Whether a user's function of this name is preferred to the built-in ones. Releases without text search and
+/// ranges let users define these, and their calls keep their meaning.
+pub(crate) fn yields_to_users(name: &str) -> bool {
+    text_search::has_function(name) || range::has_function(name)
 }
 
 fn functions() -> &'static Index {

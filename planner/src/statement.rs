@@ -68,7 +68,6 @@ use crate::statement::ddl::index::create_index;
 use crate::statement::ddl::like::create_table_like;
 use crate::statement::ddl::rules::dependents::deferrable_keys;
 use crate::statement::ddl::sequence::{alter_sequence, create_sequence};
-use crate::statement::ddl::table::create_table;
 use crate::statement::ddl::types::type_statement;
 use crate::statement::ddl::view::create_view;
 use crate::statement::ddl::{comment, retain, temporary};
@@ -203,7 +202,7 @@ fn plan_whole(
             &create.name,
             create.temporary,
             params,
-            |p, temporary, _| create_table(p.session, create, notes, temporary),
+            |p, temporary, _| ddl::like::create_plain_table(p.session, create, notes, temporary),
         ),
         Statement::CreateTableLike(like) => {
             let sql::CreateTable {

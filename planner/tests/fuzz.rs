@@ -118,6 +118,18 @@ fn values_as_text() {
             "2020-07-01 10:00:00.125 Europe/Paris",
         ),
         (SqlType::Inet, "::ffff:10.0.0.1/120"),
+        (
+            SqlType::Range(repr::RangeKind::Timestamp),
+            r#"("2020-01-01 10:00",infinity]"#,
+        ),
+        (
+            SqlType::Multirange(repr::RangeKind::Int32),
+            r#"{[1,3], empty, ("7",)}"#,
+        ),
+        (
+            SqlType::Multirange(repr::RangeKind::Numeric),
+            "{(,1.50],[2,NaN)}",
+        ),
         (SqlType::TsVector, r"a:1A,2 'b''c\\':16383 é"),
         (SqlType::TsQuery, "!(a:*AB | 'b c') <2> d & e <-> f"),
     ] {

@@ -276,7 +276,7 @@ impl Runner {
                     None => comments.remove(&on),
                 };
             }
-            Plan::Ddl(DdlPlan::CreateTableLike {
+            Plan::Ddl(DdlPlan::CreateTableWithIndexes {
                 table,
                 indexes,
                 comments,

@@ -1,6 +1,7 @@
 //! Transactions and locks.
 
 mod coarse_reads;
+mod exclusion;
 mod job_queues;
 mod locking_reads;
 pub mod locks;

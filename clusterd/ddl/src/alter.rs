@@ -25,6 +25,7 @@ use executor::transaction::catalog_ops::{
     add_ops, check_keeps_history, has_other_dataflow, show_ops, show_own_ops,
 };
 use executor::transaction::claims::WriteKind;
+use executor::transaction::exclusion::check_new_constraint;
 use executor::transaction::locks::has_table_locks;
 use executor::transaction::scratch::write_unlinked;
 use fault_injection::Bug;
@@ -60,6 +61,30 @@ struct Columns {
 }
 
 pub(super) async fn alter(
+    attempt: &mut Attempt<'_>,
+    plan: &AlterPlan,
+    point: &ReadPoint,
+    catalog: &Arc<Catalog>,
+) -> Result<(), Failure> {
+    // A rewrite may give other values to the keys of the old constraints, too.
+    let old = catalog.exclusions_on(plan.id).filter(|_| rewrites(plan));
+    let exclusions = Vec::from_iter(
+        old.map(|(index, _)| index.id)
+            .chain(plan.indexes.iter().map(|of| of.item.id)),
+    );
+    alter_definition(attempt, plan, point, catalog).await?;
+    if exclusions.is_empty() || attempt.txn.catalog_changes().replaying().is_some() {
+        return Ok(());
+    }
+    show_own_ops(attempt.context, attempt.txn, point)?;
+    build_trees(attempt, plan.id, point).await?;
+    let mut names = exclusions.into_iter().map(|index| (plan.id, index));
+    Ok(block_in_place(|| {
+        names.try_for_each(|name| check_new_constraint(attempt, name, point))
+    })?)
+}
+
+async fn alter_definition(
     attempt: &mut Attempt<'_>,
     plan: &AlterPlan,
     point: &ReadPoint,
@@ -133,6 +158,11 @@ pub(super) async fn alter(
         attempt.txn.sequences_mut().start_all(numbered);
 
         let (item, shard) = (rewrite.item(), rewrite.shard());
+        if catalog.exclusions_on(plan.id).next().is_some() || !plan.indexes.is_empty() {
+            // The new rows are checked in the transaction's own state.
+            show_own_ops(attempt.context, attempt.txn, point)?;
+            attempt.txn.references_mut().find_own_rows();
+        }
         write_unlinked(attempt, point, item, shard, rows, WriteKind::Replace)?;
         return Ok(show_own_ops(attempt.context, attempt.txn, point)?);
     }
@@ -230,7 +260,20 @@ async fn check_rows(
             .collect(),
     };
     index_everywhere(attempt.adapter.env(), &new_keys).await;
-    let shard = table.shard().and_then(|shard| own.shard(shard));
+    build_trees(attempt, checks.table, point).await
+}
+
+/// Builds the trees that a table on disk needs in the transaction's own state.
+async fn build_trees(
+    attempt: &mut Attempt<'_>,
+    table: repr::GlobalId,
+    point: &ReadPoint,
+) -> Result<()> {
+    let own = attempt.txn.snapshot().view(point).0;
+    let shard = own
+        .catalog()
+        .item(table)
+        .and_then(|table| own.shard(table.shard()?));
     if let Some(shard) = shard.filter(|shard| shard.has_parts()) {
         node::maintenance::add_trees(attempt.adapter.env(), shard.id, &own.wanted_trees(shard))
             .await?;
@@ -413,12 +456,23 @@ fn alter_ops(
             .iter()
             .map(|triggers| crate::set_triggers(plan.id, triggers)),
     );
-    if let Some(rules) = new_rules(&before, plan) {
-        ops.push(CatalogOp::SetRules {
-            table: plan.id,
-            rules,
-        });
+    let (mut rules, mut of_indexes) = (new_rules(&before, plan), vec![]);
+    if !plan.indexes.is_empty() {
+        let mut after = before.clone();
+        after
+            .items
+            .extend(plan.updates.iter().cloned().map(Arc::new));
+        Arc::make_mut(&mut after.rules).set(plan.id, rules.unwrap_or_default());
+        for create in &plan.indexes {
+            of_indexes.extend(crate::maintained::add_index(attempt, create, &mut after)?);
+        }
+        rules = Some(after.rules.of(plan.id).to_vec());
     }
+    ops.extend(rules.map(|rules| CatalogOp::SetRules {
+        table: plan.id,
+        rules,
+    }));
+    ops.extend(of_indexes);
     let SequenceChanges {
         created,
         used: _,

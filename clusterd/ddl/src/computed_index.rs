@@ -57,7 +57,8 @@ fn plan(catalog: &Catalog, id: GlobalId, index: &Index) -> Option<Vec<ComputedIn
     };
     let predicate = predicate_of(catalog.rules.of(index.on), id);
     let is_plain = predicate.is_none() && index.keys.iter().all(|key| key.column.is_some());
-    if is_plain || !catalog.level.has(Feature::SparseTrees) {
+    let exclusion = catalog.exclusion_of(index.on, id);
+    if is_plain && exclusion.is_none() || !catalog.level.has(Feature::SparseTrees) {
         return None;
     }
     // A read of the past may meet NULL in a column that is NOT NULL by now.
@@ -76,9 +77,19 @@ fn plan(catalog: &Catalog, id: GlobalId, index: &Index) -> Option<Vec<ComputedIn
         Some(column) => Some(ScalarExpr::Column(column)),
         None => plan_expr(&key.sql),
     });
-    let key: Vec<ScalarExpr> = key.collect::<Option<_>>()?;
-    let is_inverted =
-        |place: &usize| catalog.is_inverted(index.on, id, (*place, &key[*place].typ(&types).ty));
+    let mut key: Vec<ScalarExpr> = key.collect::<Option<_>>()?;
+    if let Some(exclusion) = exclusion {
+        key = Vec::from_iter(
+            exclusion
+                .tree_order()
+                .into_iter()
+                .map(|place| key[place].clone()),
+        );
+    }
+    let is_inverted = |place: &usize| {
+        exclusion.is_none()
+            && catalog.is_inverted(index.on, id, (*place, &key[*place].typ(&types).ty))
+    };
     let inverted = (0..key.len()).filter(is_inverted);
     let mut all = Vec::from_iter(
         inverted.map(|place| ComputedIndex::inverted(key[place].clone(), filter.clone(), &types)),

@@ -302,7 +302,7 @@ pub(crate) fn is_dropped_at_once(txn: &Transaction, plan: &DdlPlan) -> bool {
     let create = match plan {
         DdlPlan::CreateTable(create) => create,
         DdlPlan::CreateTableAs(create) => &create.create,
-        DdlPlan::CreateTableLike { table, .. } => table,
+        DdlPlan::CreateTableWithIndexes { table, .. } => table,
         _ => return false,
     };
     txn.status().is_single() && create.temporary.on_commit == Some(OnCommit::Drop)
@@ -475,7 +475,7 @@ fn catalog_ops(
                 text: text.clone(),
             }])
         }
-        DdlPlan::CreateTableLike {
+        DdlPlan::CreateTableWithIndexes {
             table,
             indexes,
             comments,

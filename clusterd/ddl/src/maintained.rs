@@ -87,6 +87,9 @@ pub(super) fn add_index(
     catalog.items.put(Arc::new(item.clone()));
     let rules = planned_rules(catalog, create.on);
     Arc::make_mut(&mut catalog.rules).set(create.on, rules);
+    if catalog.exclusion_of(create.on, item.id).is_some() {
+        session::transaction::exclusion::ExclusionIndex::named(catalog, (create.on, item.id))?;
+    }
     let notice = policy(attempt).adapt_new(catalog, &item, create.wants_arrangement)?;
     attempt.messages.planner_notices(notice.as_slice());
     ops.extend(catalog.item(item.id).cloned().map(CatalogOp::CreateItem));

@@ -1,10 +1,11 @@
-//! The end of a statement for its foreign keys: their actions, which may fire triggers, and then
-//! the checks of [`crate::transaction::references`].
+//! The end of a statement for its constraints: the actions of foreign keys, which may fire triggers, and then
+//! the checks of [`crate::transaction::references`] and [`crate::transaction::exclusion`].
 
 mod actions;
 
 use crate::prepare::block_in_place_if;
 use crate::transaction::deferrable_keys::check_statement_keys;
+use crate::transaction::exclusion;
 use crate::transaction::references::{check_deferred, check_owed, check_own_removals};
 use actions::CallingAction;
 use repr::Row;
@@ -26,7 +27,7 @@ pub async fn settle_references(
     check_statement_keys(attempt, point)?;
     let count = attempt.txn.references().noted().count();
     if count == 0 {
-        return Ok(());
+        return Ok(exclusion::check_noted(attempt, point)?);
     }
     let mut settling = Settling::new(attempt.txn);
     // In PostgreSQL the actions are triggers, so `pg_trigger_depth()` tells them from a client's statement.
@@ -37,7 +38,7 @@ pub async fn settle_references(
         {
             Box::pin(action.run(attempt, point)).await?;
         }
-        Ok(())
+        Ok(exclusion::check_noted(attempt, point)?)
     };
     let settled = settle.await;
     attempt.context.settings.count_trigger(false);
@@ -50,6 +51,7 @@ pub async fn settle_deferred(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
         return Ok(());
     };
     settle_references(attempt, &point).await?;
+    exclusion::check_due(attempt, None, false, &point)?;
     let deferred = attempt.txn.references_mut().take_deferred();
     Ok(check_deferred(attempt, deferred, &point)?)
 }

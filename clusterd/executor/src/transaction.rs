@@ -20,6 +20,7 @@ pub mod commit;
 pub mod conflict;
 pub(crate) mod deferrable_keys;
 pub mod durable_locks;
+pub mod exclusion;
 pub(crate) mod legacy_locks;
 pub mod load;
 pub mod locks;

@@ -14,6 +14,7 @@ pub mod claims;
 pub mod copied_keys;
 pub mod delete_positions;
 pub mod events;
+pub mod exclusion;
 pub mod failure;
 pub mod history;
 pub mod notifications;

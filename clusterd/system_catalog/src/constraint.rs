@@ -49,8 +49,16 @@ pub(super) fn pg_index(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             ),
             ("indisprimary", is(KeyConstraintKind::is_primary)),
             (
+                "indisexclusion",
+                Datum::Bool(index.form.exclusion.is_some()),
+            ),
+            (
                 "indimmediate",
-                Datum::Bool(!index.key.is_some_and(|key| key.kind.is_deferrable())),
+                Datum::Bool(
+                    index
+                        .constraint_kind()
+                        .is_none_or(|(_, deferral)| !rules::deferral(deferral).0),
+                ),
             ),
             ("indisvalid", Datum::TRUE),
             ("indisready", Datum::TRUE),
@@ -105,16 +113,11 @@ pub(super) fn pg_constraint(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     super::trigger::pg_constraint(ctx, table);
     let (indexes, arena) = (ctx.indexes(), RowArena::new());
     for index in &indexes {
-        let Some(constraint) = index.constraint() else {
+        let Some((kind, deferral)) = index.constraint_kind() else {
             continue;
         };
         let (object, on) = (&index.object, index.table);
-        let kind = if constraint.kind.is_primary() {
-            "p"
-        } else {
-            "u"
-        };
-        let (deferrable, deferred) = rules::deferral(constraint.kind.deferral());
+        let (deferrable, deferred) = rules::deferral(deferral);
         table.add(&[
             ("oid", Datum::Oid(object.oid)),
             ("conname", Datum::String(object.name)),
@@ -133,10 +136,10 @@ pub(super) fn pg_constraint(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             (
                 "conkey",
                 array(
-                    constraint
-                        .columns
+                    index
+                        .keys
                         .iter()
-                        .map(|c| Datum::Int16(attribute_number(*c))),
+                        .map(|(column, _)| Datum::Int16(column.map_or(0, attribute_number))),
                     &arena,
                 ),
             ),
@@ -160,7 +163,7 @@ fn dependencies(ctx: &BuiltinCtx<'_>) -> Vec<Dependency> {
         }
     }
     for index in ctx.indexes() {
-        let constraint = index.constraint();
+        let constraint = index.constraint_kind();
         let IndexInfo {
             object,
             table,

@@ -477,7 +477,7 @@ impl CatalogFns for CatalogFunctions {
 
     fn constraint_definition(&self, constraint: u32, pretty: bool) -> Option<String> {
         if let Some(index) = self.index(constraint) {
-            return sql_text::constraint_definition(&index);
+            return sql_text::constraint_definition(&index, pretty);
         }
         let ctx = self.ctx();
         if let Some(found) = ctx.rule_constraints().find(|c| c.oid == constraint) {

@@ -184,6 +184,7 @@ fn pg_catalog(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) {
         "pg_opfamily" => type_info::pg_opfamily(table),
         "pg_operator" => operator::pg_operator(table),
         "pg_cast" => operator::pg_cast(table),
+        "pg_range" if ctx.catalog.level.has(repr::Feature::Ranges) => type_info::pg_range(table),
         "pg_collation" => type_info::pg_collation(table),
         "pg_am" => type_info::pg_am(table),
         name if name.starts_with("pg_ts_") && ctx.catalog.level.has(repr::Feature::TextSearch) => {

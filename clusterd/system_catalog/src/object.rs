@@ -76,6 +76,20 @@ impl<'a> IndexInfo<'a> {
     pub fn constraint(&self) -> Option<&'a KeyConstraint> {
         self.key.filter(|key| key.kind.is_constraint())
     }
+
+    /// `contype` of the index's constraint, and when that is checked.
+    pub fn constraint_kind(&self) -> Option<(&'static str, catalog::rules::Deferral)> {
+        let of_key = self.constraint().map(|key| {
+            (
+                if key.kind.is_primary() { "p" } else { "u" },
+                key.kind.deferral(),
+            )
+        });
+        of_key.or(self
+            .form
+            .exclusion
+            .map(|exclusion| ("x", exclusion.deferral)))
+    }
 }
 
 /// The schema that each database begins with.

@@ -17,21 +17,41 @@ pub(super) fn index_definition(
     is_pretty: bool,
     with_schema: bool,
 ) -> String {
-    let shown = |sql: &str| {
-        if is_pretty {
-            pretty(sql)
-        } else {
-            sql.to_owned()
-        }
+    let unique = if index.is_unique() { "UNIQUE " } else { "" };
+    let schema = if with_schema {
+        format!("{}.", quote(index.object.schema_name))
+    } else {
+        String::new()
     };
+    let predicate =
+        shown_predicate(index, is_pretty).map_or_else(String::new, |sql| format!(" WHERE {sql}"));
+    format!(
+        "CREATE {unique}INDEX {} ON {schema}{} {}{predicate}",
+        quote(index.object.name),
+        quote(&index.table.name),
+        method_and_keys(index, is_pretty, &[])
+    )
+}
+
+fn shown_predicate(index: &IndexInfo<'_>, is_pretty: bool) -> Option<String> {
+    let sql = index.predicate.as_ref()?;
+    Some(if is_pretty { pretty(sql) } else { sql.clone() })
+}
+
+/// `USING gist (a WITH =)`, with the included columns and the parameters.
+fn method_and_keys(
+    index: &IndexInfo<'_>,
+    is_pretty: bool,
+    operators: &[catalog::exclusion::ExclusionOperator],
+) -> String {
     let IndexForm {
         method,
         classes,
         included,
         parameters,
         is_unique: _,
+        exclusion: _,
     } = &index.form;
-    let unique = if index.is_unique() { "UNIQUE " } else { "" };
     let equal_nulls = index.key.is_some_and(|key| key.kind.nulls_are_equal());
     let mut rest = String::new();
     let columns = index.table.columns().unwrap_or_default();
@@ -55,9 +75,6 @@ pub(super) fn index_definition(
         let each: Vec<String> = each.collect();
         rest.push_str(&format!(" WITH ({})", each.join(", ")));
     }
-    if let Some(predicate) = &index.predicate {
-        rest.push_str(&format!(" WHERE {}", shown(predicate)));
-    }
     let keys = index.keys.iter().enumerate();
     let keys = keys.map(|(i, (_, sql))| {
         let order = match index.order.get(i) {
@@ -68,20 +85,13 @@ pub(super) fn index_definition(
         };
         let class = classes.get(i).filter(|class| !class.is_empty());
         let class = class.map_or_else(String::new, |class| format!(" {class}"));
-        format!("{}{class}{order}", shown_key(sql, is_pretty))
+        let operator = operators
+            .get(i)
+            .map_or_else(String::new, |of| format!(" WITH {}", of.symbol()));
+        format!("{}{class}{order}{operator}", shown_key(sql, is_pretty))
     });
     let keys: Vec<String> = keys.collect();
-    let schema = if with_schema {
-        format!("{}.", quote(index.object.schema_name))
-    } else {
-        String::new()
-    };
-    format!(
-        "CREATE {unique}INDEX {} ON {schema}{} USING {method} ({}){rest}",
-        quote(index.object.name),
-        quote(&index.table.name),
-        keys.join(", ")
-    )
+    format!("USING {method} ({}){rest}", keys.join(", "))
 }
 
 /// A key of an index; the parentheses around an operator stay.
@@ -94,7 +104,16 @@ pub(super) fn shown_key(sql: &str, is_pretty: bool) -> String {
 }
 
 /// `PRIMARY KEY (a, b)`.
-pub(super) fn constraint_definition(index: &IndexInfo<'_>) -> Option<String> {
+pub(super) fn constraint_definition(index: &IndexInfo<'_>, is_pretty: bool) -> Option<String> {
+    if let Some(exclusion) = index.form.exclusion {
+        let keys = method_and_keys(index, is_pretty, &exclusion.operators);
+        let predicate = shown_predicate(index, is_pretty)
+            .map_or_else(String::new, |sql| format!(" WHERE ({sql})"));
+        return Some(format!(
+            "EXCLUDE {keys}{predicate}{}",
+            deferral_words(exclusion.deferral)
+        ));
+    }
     let kind = index.constraint()?.kind;
     let (words, deferral) = (key_words(kind), deferral_words(kind.deferral()));
     let keys: Vec<&str> = index.keys.iter().map(|(_, sql)| sql.as_str()).collect();

@@ -8,7 +8,7 @@ use catalog::functions::Language;
 use planner::builtin::schema_oid;
 use planner::builtin::types::{ARRAY_SUBSCRIPT, JSONB_SUBSCRIPT, operator_classes, storage};
 use planner::session::{MZ_CATALOG, PG_CATALOG};
-use repr::{Datum, SqlType};
+use repr::{Datum, RangeKind, SqlType};
 
 /// Access methods, by PostgreSQL's OIDs.
 pub(super) const HEAP: u32 = 2;
@@ -83,7 +83,20 @@ fn typtype(ty: &SqlType) -> &'static str {
             SqlType::Record(_) => "p",
             _ => "b",
         },
+        SqlType::Range(_) => "r",
+        SqlType::Multirange(_) => "m",
         _ => "b",
+    }
+}
+
+pub(super) fn pg_range(table: &mut Table) {
+    for kind in RangeKind::ALL {
+        table.add(&[
+            ("rngtypid", Datum::Oid(SqlType::Range(kind).oid())),
+            ("rngsubtype", Datum::Oid(kind.subtype().oid())),
+            ("rngmultitypid", Datum::Oid(SqlType::Multirange(kind).oid())),
+            ("rngsubopc", Datum::Oid(operator_class(&kind.subtype()))),
+        ]);
     }
 }
 
@@ -152,6 +165,8 @@ pub(super) fn operator_class(ty: &SqlType) -> u32 {
         SqlType::Composite(_) | SqlType::Record(_) => SqlType::Record(vec![]),
         SqlType::Varchar(_) => SqlType::Text,
         SqlType::Cidr => SqlType::Inet,
+        SqlType::Range(_) => SqlType::Range(RangeKind::Int32),
+        SqlType::Multirange(_) => SqlType::Multirange(RangeKind::Int32),
         ty if planner::types::cast::is_oid_like(ty) => SqlType::Oid,
         other => other.clone(),
     };
@@ -235,6 +250,8 @@ const OPERATOR_FAMILIES: &[(u32, &str)] = &[
     (4033, "jsonb_ops"),
     (3626, "tsvector_ops"),
     (3683, "tsquery_ops"),
+    (3901, "range_ops"),
+    (4199, "multirange_ops"),
     (2994, "record_ops"),
     (ENUM_CLASS.1, "enum_ops"),
 ];

@@ -180,6 +180,8 @@ fn is_exact(value: Datum<'_>) -> bool {
             | Datum::Citext(_)
             | Datum::TsVector(_)
             | Datum::TsQuery(_)
+            | Datum::Range(_)
+            | Datum::Multirange(_)
             | Datum::Array(_)
             | Datum::Record(_)
             | Datum::Jsonb(_)

@@ -59,7 +59,12 @@ impl Catalog {
 
     fn is_rule(&self, constraint: GlobalId) -> bool {
         let mut rules = self.rules.iter().flat_map(|(_, rules)| rules);
-        rules.any(|rule| rule.constraint().is_some_and(|(id, _)| id == constraint))
+        rules.any(
+            |rule| match rule.attribute().and_then(|with| with.as_exclusion()) {
+                Some(_) => rule.index() == Some(constraint),
+                None => rule.constraint().is_some_and(|(id, _)| id == constraint),
+            },
+        )
     }
 
     fn is_of_domain(&self, constraint: GlobalId) -> bool {

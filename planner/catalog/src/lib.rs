@@ -16,6 +16,7 @@
 pub mod access;
 mod cluster;
 pub mod comment;
+pub mod exclusion;
 pub mod external;
 pub mod functions;
 pub mod grants;

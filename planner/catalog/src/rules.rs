@@ -5,6 +5,7 @@
 //! applies them. To be sure that every writer knows them, a change of the rules raises the version
 //! of the table, and of every table that a changed foreign key refers to.
 
+use super::exclusion::Exclusion;
 use super::source::UpstreamTable;
 use super::source::tracking::SourceSettings;
 use imbl::{OrdMap, OrdSet};
@@ -37,7 +38,7 @@ pub enum Rule {
         index: GlobalId,
         options: Vec<u8>,
     },
-    /// An attribute of a part of the table. It affects no query result.
+    /// An attribute of a part of the table.
     Declared(DeclaredAttribute),
 }
 
@@ -79,6 +80,8 @@ pub enum Attribute {
     Ttl(Ttl),
     /// The settings of a source that has tables. From feature level 4 on.
     Source(Box<SourceSettings>),
+    /// The index is that of an EXCLUDE constraint. From feature level 4 on.
+    Exclusion(Exclusion),
 }
 
 /// A row is deleted so long after the time in its column.
@@ -253,6 +256,13 @@ impl Rule {
             | Rule::Declared(_) => 0,
         };
         sql + 256
+    }
+
+    pub fn attribute(&self) -> Option<&Attribute> {
+        let Rule::Declared(declared) = self else {
+            return None;
+        };
+        Some(&declared.with)
     }
 
     pub fn as_ttl(&self) -> Option<Ttl> {

@@ -41,6 +41,7 @@ mod panes;
 mod partition_summaries;
 pub mod pipeline;
 pub mod predicate_pushdown;
+mod range_bounds;
 pub(crate) mod range_joins;
 mod rank_demand;
 pub mod reduce_elision;

@@ -150,6 +150,7 @@ fn is_of_type(value: Datum<'_>, ty: &SqlType) -> bool {
         (SqlType::Uuid, _) => matches!(value, Datum::Uuid(_)),
         (SqlType::Jsonb, _) => matches!(value, Datum::Jsonb(_)),
         (SqlType::TsVector, _) => matches!(value, Datum::TsVector(_)),
+        (SqlType::Range(_), _) => matches!(value, Datum::Range(_)),
         (SqlType::Enum(_), _) => matches!(value, Datum::Enum(_)),
         (SqlType::Array(_), _) => matches!(value, Datum::Array(_)),
         (_, _) => true,

@@ -121,7 +121,9 @@ impl RowArena {
             | Datum::Decimal(_)
             | Datum::Jsonb(_)
             | Datum::TsVector(_)
-            | Datum::TsQuery(_) => self.make_datum(|packer| packer.push(datum)),
+            | Datum::TsQuery(_)
+            | Datum::Range(_)
+            | Datum::Multirange(_) => self.make_datum(|packer| packer.push(datum)),
             Datum::Null => Datum::Null,
             Datum::Bool(v) => Datum::Bool(v),
             Datum::Int16(v) => Datum::Int16(v),

@@ -13,6 +13,7 @@ use crate::inet::Inet;
 use crate::json::JsonbRef;
 use crate::level::Level;
 use crate::numeric::{Numeric, NumericError, PackedDecimal};
+use crate::range::{MultirangeRef, RangeRef};
 use crate::search::{TsQueryRef, TsVectorRef};
 use crate::time::{Date, Interval, PgTimestamp, Time, TimeTz};
 use crate::types::SqlType;
@@ -88,6 +89,10 @@ pub enum Datum<'a> {
     TsVector(TsVectorRef<'a>),
     /// `tsquery`
     TsQuery(TsQueryRef<'a>),
+    /// A range of any kind.
+    Range(RangeRef<'a>),
+    /// A multirange of any kind.
+    Multirange(MultirangeRef<'a>),
 }
 
 const _: () = assert!(size_of::<Datum<'static>>() <= 24);
@@ -101,7 +106,9 @@ impl Datum<'_> {
             Datum::String(text) | Datum::Citext(text) => SMALL + text.len(),
             Datum::Bytes(bytes) => SMALL + bytes.len(),
             Datum::Array(array) => SMALL + array.as_bytes().len(),
-            Datum::Record(record) => SMALL + record.as_bytes().len(),
+            Datum::Record(record)
+            | Datum::Range(RangeRef(record))
+            | Datum::Multirange(MultirangeRef(record)) => SMALL + record.as_bytes().len(),
             Datum::Decimal(decimal) => SMALL + decimal.as_bytes().len(),
             Datum::Jsonb(json) => SMALL + json.as_bytes().len(),
             Datum::Enum(value) => SMALL + value.as_bytes().len(),
@@ -331,6 +338,9 @@ impl<'a> Datum<'a> {
             (Datum::Interval(i), _) => Datum::Interval(i.key_canonical()),
             (Datum::String(s), SqlType::Char(None)) => Datum::String(s.trim_end_matches(' ')),
             (Datum::Citext(text), _) => Datum::Citext(arena.push_string(case::lower(text))),
+            (Datum::Range(_) | Datum::Multirange(_), _) if ty.needs_key_canonical() => {
+                crate::range::key_canonical(self, arena)
+            }
             (Datum::Jsonb(json), _) => Datum::Jsonb(json.key_canonical(arena)),
             (Datum::Array(array), SqlType::Array(element)) if element.needs_key_canonical() => {
                 arena.make_datum(|packer| {
@@ -361,7 +371,9 @@ impl<'a> Datum<'a> {
         match self {
             Datum::Decimal(_) | Datum::Jsonb(_) | Datum::Enum(_) | Datum::Inet(_) => Level(1),
             Datum::TimeTz(_) | Datum::Citext(_) => Level(2),
-            Datum::TsVector(_) | Datum::TsQuery(_) => Level(4),
+            Datum::TsVector(_) | Datum::TsQuery(_) | Datum::Range(_) | Datum::Multirange(_) => {
+                Level(4)
+            }
             Datum::Array(array) => array.iter().map(Datum::level).max().unwrap_or_default(),
             Datum::Record(record) => record.iter().map(Datum::level).max().unwrap_or_default(),
             Datum::Null
@@ -430,6 +442,8 @@ impl<'a> Datum<'a> {
             Datum::Citext(_) => 23,
             Datum::TsVector(_) => 24,
             Datum::TsQuery(_) => 25,
+            Datum::Range(_) => 26,
+            Datum::Multirange(_) => 27,
             Datum::Null => u8::MAX,
         }
     }
@@ -513,6 +527,8 @@ impl Ord for Datum<'_> {
             (Datum::Citext(a), Datum::Citext(b)) => case::cmp_lower(a, b),
             (Datum::TsVector(a), Datum::TsVector(b)) => a.cmp(&b),
             (Datum::TsQuery(a), Datum::TsQuery(b)) => a.cmp(&b),
+            (Datum::Range(a), Datum::Range(b)) => a.cmp(&b),
+            (Datum::Multirange(a), Datum::Multirange(b)) => a.cmp(&b),
             (a, b) => a.rank().cmp(&b.rank()),
         }
     }
@@ -541,7 +557,9 @@ impl Hash for Datum<'_> {
             Datum::Oid(v) => v.hash(state),
             Datum::MzTimestamp(v) => v.hash(state),
             Datum::Array(v) => v.iter().for_each(|element| element.hash(state)),
-            Datum::Record(v) => v.iter().for_each(|field| field.hash(state)),
+            Datum::Record(v) | Datum::Range(RangeRef(v)) | Datum::Multirange(MultirangeRef(v)) => {
+                v.iter().for_each(|field| field.hash(state))
+            }
             Datum::Jsonb(v) => v.hash(state),
             Datum::Enum(v) => v.hash(state),
             Datum::Inet(v) => v.hash(state),

@@ -16,6 +16,7 @@ mod float_out;
 mod interval_in;
 mod interval_out;
 mod number;
+mod range;
 mod record;
 mod settings;
 mod string;
@@ -273,6 +274,11 @@ pub fn parse_datum_by<'a>(
             });
             Ok(query?.into_datum(arena))
         }
+        SqlType::Range(kind) => Ok(crate::range::make_range(
+            range::parse(*kind, text, ctx, arena)?,
+            arena,
+        )),
+        SqlType::Multirange(kind) => range::parse_multirange(*kind, text, ctx, arena),
         SqlType::Enum(ty) => ty.parse(text, arena),
         SqlType::Composite(ty) => record::parse(rules, &ty.types, text, ctx, arena),
         SqlType::Void => Ok(Datum::String("")),
@@ -336,6 +342,8 @@ pub fn write_text(
         Datum::MzTimestamp(v) => write!(out, "{v}"),
         Datum::Array(v) => array::write(ty, v, ctx, out),
         Datum::Record(v) => record::write(ty, v, ctx, out),
+        Datum::Range(v) => range::write(v, ctx, out),
+        Datum::Multirange(v) => range::write_multirange(v, ctx, out),
         Datum::Jsonb(v) => write!(out, "{v}"),
         Datum::TsVector(v) => write!(out, "{v}"),
         Datum::TsQuery(v) => write!(out, "{v}"),

@@ -41,6 +41,7 @@ pub mod level_0;
 pub mod network;
 pub mod numeric;
 pub mod order;
+pub mod range;
 pub mod relation;
 pub mod row;
 pub mod search;
@@ -69,7 +70,8 @@ pub use row::{
 };
 pub use time::{Date, DateField, Interval, PgTimestamp, Time, TimeError, TimeTz, TimeZone};
 pub use types::{
-    CompositeType, EnumLabel, EnumType, IntervalFields, IntervalTypmod, NumericTypmod, SqlType,
+    CompositeType, EnumLabel, EnumType, IntervalFields, IntervalTypmod, NumericTypmod, RangeKind,
+    SqlType,
 };
 
 /// A point in time: microseconds since the Unix epoch.

@@ -34,6 +34,8 @@ pub fn order_prefix(value: Datum<'_>) -> u64 {
         | Datum::Citext(_)
         | Datum::TsVector(_)
         | Datum::TsQuery(_)
+        | Datum::Range(_)
+        | Datum::Multirange(_)
         | Datum::Jsonb(_) => 0,
     }
 }

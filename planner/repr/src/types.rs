@@ -3,10 +3,12 @@
 mod composite;
 mod enumeration;
 mod interval;
+mod range;
 
 pub use composite::CompositeType;
 pub use enumeration::{EnumLabel, EnumType};
 pub use interval::{IntervalFields, IntervalTypmod};
+pub use range::RangeKind;
 
 use std::fmt;
 use std::sync::Arc;
@@ -143,6 +145,10 @@ pub enum SqlType {
     RegConfig,
     /// `regdictionary`
     RegDictionary,
+    /// A range, such as `int4range`
+    Range(RangeKind),
+    /// A multirange, such as `int4multirange`
+    Multirange(RangeKind),
 }
 
 /// One row of the table of types.
@@ -222,10 +228,22 @@ static TYPES: &[TypeInfo] = types! {
     SqlType::RegConfig, 3734, 3735, "regconfig", "regconfig", 4, 'N';
     SqlType::RegDictionary, 3769, 3770, "regdictionary", "regdictionary", 4, 'N';
     SqlType::Jsonb, 3802, 3807, "jsonb", "jsonb", -1, 'U';
+    SqlType::Range(RangeKind::Int32), 3904, 3905, "int4range", "int4range", -1, 'R';
+    SqlType::Range(RangeKind::Numeric), 3906, 3907, "numrange", "numrange", -1, 'R';
+    SqlType::Range(RangeKind::Timestamp), 3908, 3909, "tsrange", "tsrange", -1, 'R';
+    SqlType::Range(RangeKind::TimestampTz), 3910, 3911, "tstzrange", "tstzrange", -1, 'R';
+    SqlType::Range(RangeKind::Date), 3912, 3913, "daterange", "daterange", -1, 'R';
+    SqlType::Range(RangeKind::Int64), 3926, 3927, "int8range", "int8range", -1, 'R';
     SqlType::JsonPath, 4072, 4073, "jsonpath", "jsonpath", -1, 'U';
     SqlType::RegNamespace, 4089, 4090, "regnamespace", "regnamespace", 4, 'N';
     SqlType::RegRole, 4096, 4097, "regrole", "regrole", 4, 'N';
     SqlType::RegCollation, 4191, 4192, "regcollation", "regcollation", 4, 'N';
+    SqlType::Multirange(RangeKind::Int32), 4451, 6150, "int4multirange", "int4multirange", -1, 'R';
+    SqlType::Multirange(RangeKind::Numeric), 4532, 6151, "nummultirange", "nummultirange", -1, 'R';
+    SqlType::Multirange(RangeKind::Timestamp), 4533, 6152, "tsmultirange", "tsmultirange", -1, 'R';
+    SqlType::Multirange(RangeKind::TimestampTz), 4534, 6153, "tstzmultirange", "tstzmultirange", -1, 'R';
+    SqlType::Multirange(RangeKind::Date), 4535, 6155, "datemultirange", "datemultirange", -1, 'R';
+    SqlType::Multirange(RangeKind::Int64), 4536, 6157, "int8multirange", "int8multirange", -1, 'R';
     SqlType::MzTimestamp, 16300, 16301, "mz_timestamp", "mz_timestamp", 8, 'U';
     SqlType::Citext, 16302, 16303, "citext", "citext", -1, 'S';
 };
@@ -288,6 +306,8 @@ impl SqlType {
             (SqlType::Array(a), SqlType::Array(b)) => a.same_base(b),
             (SqlType::Record(a), SqlType::Record(b)) => a == b,
             (SqlType::Enum(a), SqlType::Enum(b)) => a == b,
+            (SqlType::Range(a), SqlType::Range(b))
+            | (SqlType::Multirange(a), SqlType::Multirange(b)) => a == b,
             (SqlType::Composite(a), SqlType::Composite(b)) => a == b,
             (SqlType::TimeDigits(_), other) | (other, SqlType::TimeDigits(_)) => {
                 matches!(other, SqlType::Time | SqlType::TimeDigits(_))
@@ -631,6 +651,9 @@ impl SqlType {
             | SqlType::AnyArray
             | SqlType::AnyElement => true,
             SqlType::Array(element) => element.text_depends_on_settings(),
+            SqlType::Range(kind) | SqlType::Multirange(kind) => {
+                kind.subtype().text_depends_on_settings()
+            }
             SqlType::Record(fields) => fields.iter().any(SqlType::text_depends_on_settings),
             SqlType::Composite(ty) => ty.types.iter().any(SqlType::text_depends_on_settings),
             SqlType::Bool
@@ -723,6 +746,9 @@ impl SqlType {
                 true
             }
             SqlType::Array(element) => element.needs_key_canonical(),
+            SqlType::Range(kind) | SqlType::Multirange(kind) => {
+                kind.subtype().needs_key_canonical()
+            }
             SqlType::Record(fields) => {
                 fields.is_empty() || fields.iter().any(SqlType::needs_key_canonical)
             }
@@ -794,9 +820,12 @@ impl SqlType {
                 .map(SqlType::level)
                 .fold(Level(1), Level::max),
             SqlType::Bit(_) | SqlType::VarBit(_) | SqlType::TimeTz(_) | SqlType::Citext => Level(2),
-            SqlType::TsVector | SqlType::TsQuery | SqlType::RegConfig | SqlType::RegDictionary => {
-                Level(4)
-            }
+            SqlType::TsVector
+            | SqlType::TsQuery
+            | SqlType::RegConfig
+            | SqlType::RegDictionary
+            | SqlType::Range(_)
+            | SqlType::Multirange(_) => Level(4),
             SqlType::Array(element) => element.level(),
             SqlType::Record(fields) => fields.iter().map(SqlType::level).max().unwrap_or_default(),
             _ => Level(0),

@@ -37,7 +37,9 @@ pub fn is_decodable(datum: Datum<'_>) -> bool {
         | Datum::TimeTz(_)
         | Datum::Citext(_)
         | Datum::TsVector(_)
-        | Datum::TsQuery(_) => false,
+        | Datum::TsQuery(_)
+        | Datum::Range(_)
+        | Datum::Multirange(_) => false,
     }
 }
 

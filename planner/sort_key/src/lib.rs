@@ -73,6 +73,8 @@ pub fn push(datum: Datum<'_>, out: &mut Vec<u8>) {
         Datum::Citext(v) => push_citext(v, out),
         Datum::TsVector(v) => push_bytes(tag::TSVECTOR, &v.order_key(), out),
         Datum::TsQuery(v) => push_bytes(tag::TSQUERY, &v.order_key(), out),
+        Datum::Range(v) => push_sequence(tag::RANGE, v.fields(), out),
+        Datum::Multirange(v) => push_sequence(tag::MULTIRANGE, v.ranges(), out),
     }
 }
 

@@ -1,7 +1,7 @@
 //! The first byte of each encoding, in the order of the types. Never renumber a tag.
 //!
 //! An integer type takes a range of tags, and its constant is the tag of zero. The tags after
-//! [`TSQUERY`] and before [`crate::NULL`] are free for new types.
+//! [`MULTIRANGE`] and before [`crate::NULL`] are free for new types.
 
 /// Ends an array or a record. It is less than every tag, so the shorter sequence comes first.
 pub const END: u8 = 0x00;
@@ -39,6 +39,8 @@ pub const TIME_TZ: u8 = 0x85;
 pub const CITEXT: u8 = 0x86;
 pub const TSVECTOR: u8 = 0x87;
 pub const TSQUERY: u8 = 0x88;
+pub const RANGE: u8 = 0x89;
+pub const MULTIRANGE: u8 = 0x8A;
 
 /// The tag of zero for an integer inside a body. It is never compared with the tags above.
 pub const PART: u8 = 0x80;

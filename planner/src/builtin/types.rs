@@ -68,6 +68,18 @@ tsvector i x f tsvectorin 3610 tsvectorout 3611 tsvectorrecv 3639 tsvectorsend 3
 tsquery i p f tsqueryin 3612 tsqueryout 3613 tsqueryrecv 3641 tsquerysend 3640
 regconfig i p t regconfigin 3736 regconfigout 3737 regconfigrecv 3738 regconfigsend 3739
 regdictionary i p t regdictionaryin 3771 regdictionaryout 3772 regdictionaryrecv 3773 regdictionarysend 3774
+int4range i x f range_in 3834 range_out 3835 range_recv 3836 range_send 3837
+int4multirange i x f multirange_in 4231 multirange_out 4232 multirange_recv 4233 multirange_send 4234
+numrange i x f range_in 3834 range_out 3835 range_recv 3836 range_send 3837
+nummultirange i x f multirange_in 4231 multirange_out 4232 multirange_recv 4233 multirange_send 4234
+tsrange d x f range_in 3834 range_out 3835 range_recv 3836 range_send 3837
+tsmultirange d x f multirange_in 4231 multirange_out 4232 multirange_recv 4233 multirange_send 4234
+tstzrange d x f range_in 3834 range_out 3835 range_recv 3836 range_send 3837
+tstzmultirange d x f multirange_in 4231 multirange_out 4232 multirange_recv 4233 multirange_send 4234
+daterange i x f range_in 3834 range_out 3835 range_recv 3836 range_send 3837
+datemultirange i x f multirange_in 4231 multirange_out 4232 multirange_recv 4233 multirange_send 4234
+int8range d x f range_in 3834 range_out 3835 range_recv 3836 range_send 3837
+int8multirange d x f multirange_in 4231 multirange_out 4232 multirange_recv 4233 multirange_send 4234
 mz_timestamp d p t mz_timestamp_in 12501 mz_timestamp_out 12502 mz_timestamp_recv 12503 mz_timestamp_send 12504
 citext i x f citextin 12505 citextout 12506 citextrecv 12507 citextsend 12508
 ";
@@ -189,6 +201,8 @@ uuid 10065 uuid_ops 2968
 jsonb 10088 jsonb_ops 4033
 tsvector 10071 tsvector_ops 3626
 tsquery 10074 tsquery_ops 3683
+int4range 10076 range_ops 3901
+int4multirange 10080 multirange_ops 4199
 record 10034 record_ops 2994
 ";
 

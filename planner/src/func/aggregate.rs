@@ -38,6 +38,7 @@ pub fn is_aggregate(name: &str) -> bool {
     ) || spread(name).is_some()
         || is_regression(name)
         || is_min_by(name)
+        || super::range::is_aggregate(name)
 }
 
 /// Whether an aggregate returns one argument where the other is least or greatest.
@@ -140,7 +141,9 @@ pub fn plan_aggregate(
                 | SqlType::Jsonb
                 | SqlType::JsonPath
                 | SqlType::TsVector
-                | SqlType::TsQuery => {
+                | SqlType::TsQuery
+                | SqlType::Range(_)
+                | SqlType::Multirange(_) => {
                     return Err(missing());
                 }
                 other => other.clone(),
@@ -151,6 +154,16 @@ pub fn plan_aggregate(
             };
             let expr = coercer.coerce(arg, &ty, CastContext::Implicit)?;
             Ok(aggregate(func, expr, ty))
+        }
+        _ if super::range::is_aggregate(&name) => {
+            let (func, ty) = super::range::final_function(&name, &arg.ty).ok_or_else(missing)?;
+            let element = arg.ty.clone();
+            let values = aggregate(
+                AggregateFunc::ArrayAgg { element },
+                arg.expr,
+                arg.ty.array_of(),
+            );
+            super::exact(func, vec![values.expr], ty)
         }
         "bool_and" | "every" | "bool_or" => {
             let expr = coercer

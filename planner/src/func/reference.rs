@@ -1,8 +1,8 @@
 //! The text of docs/reference/functions.md, made from the tables of functions.
 
 use super::table::{AGGREGATES, FUNCTIONS, GRAMMAR, OF_THE_PLANNER, WINDOWS};
-use super::{Signature, parse_line};
-use repr::SqlType;
+use super::{Signature, parse_line, range};
+use repr::{RangeKind, SqlType};
 
 const HEAD: &str = "# Functions
 All functions that clusterd has. They mean the same as in PostgreSQL 15, unless [sql.md](sql.md) names a difference. Types have their short names: `int4` is integer, `float8` double precision, and
@@ -27,7 +27,10 @@ pub fn reference() -> String {
                 page += &format!("| {} | {description} |\n", group.join("<br>"));
                 group.clear();
             } else {
-                group.push(shown(&parse_line(line)));
+                group.push(shown(
+                    &parse_line(line, RangeKind::Int32),
+                    range::is_generic(line),
+                ));
             }
         }
         assert!(group.is_empty(), "no description of {group:?}");
@@ -35,7 +38,13 @@ pub fn reference() -> String {
     page
 }
 
-fn shown(signature: &Signature) -> String {
+fn shown(signature: &Signature, is_generic: bool) -> String {
+    let short_name = |ty: &SqlType| match ty {
+        SqlType::Range(_) if is_generic => "anyrange".to_owned(),
+        SqlType::Multirange(_) if is_generic => "anymultirange".to_owned(),
+        SqlType::Int32 if is_generic => "anyelement".to_owned(),
+        other => short_name(other),
+    };
     let args: Vec<String> = signature.args.iter().map(short_name).collect();
     let more = if signature.variadic { " ..." } else { "" };
     let (name, ret) = (signature.name, short_name(&signature.ret));

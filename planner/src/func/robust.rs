@@ -6,6 +6,7 @@ use crate::params::ParamTypes;
 use crate::types::cast::{CastContext, cast_context};
 use crate::types::coerce::{Coercer, Typed};
 use plan::scalar::EvalCtx;
+use repr::RangeKind;
 use repr::format::{FormatCtx, parse_datum};
 use repr::{Datum, RowArena, SqlError, SqlState, SqlType};
 use std::cell::RefCell;
@@ -193,6 +194,19 @@ fn values(ty: &SqlType) -> Vec<&'static str> {
         T::TimeTz(_) => vec!["00:00+15:59:59", "12:34:56.789+00", "24:00-15:59:59"],
         T::Citext => vec!["", "Ab", "İß", "%("],
         T::RegConfig => vec!["0", "3748", "13164"],
+        T::Range(RangeKind::Int32 | RangeKind::Int64 | RangeKind::Numeric) => {
+            vec!["empty", "(,)", "[-2147483648,0]", "(5,2147483647)"]
+        }
+        T::Range(_) => vec![
+            "empty",
+            "(,)",
+            "[-infinity,2000-01-01]",
+            "(2001-01-01,infinity]",
+        ],
+        T::Multirange(RangeKind::Int32 | RangeKind::Int64 | RangeKind::Numeric) => {
+            vec!["{}", "{(,)}", "{(,0],[3,4]}"]
+        }
+        T::Multirange(_) => vec!["{}", "{(,)}", "{(,2000-01-01],[2002-01-01,infinity]}"],
         T::TsVector => vec!["", "a", "a:1A,16383 ab:2,3B é"],
         T::TsQuery => vec!["", "!a", "a:*A <0> !ab | é & a", "!!a <16384> (a <-> ab)"],
         T::JsonPath => vec![

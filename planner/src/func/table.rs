@@ -543,6 +543,74 @@ family(inet) int4 network_family
 inet_same_family(inet,inet) bool inet_same_family
 : Whether both are IPv4, or both IPv6.
 
+# Ranges
+int4range(int4,int4) int4range range_constructor
+int4range(int4,int4,text) int4range range_constructor
+numrange(numeric,numeric) numrange range_constructor
+numrange(numeric,numeric,text) numrange range_constructor
+tsrange(timestamp,timestamp) tsrange range_constructor
+tsrange(timestamp,timestamp,text) tsrange range_constructor
+tstzrange(timestamptz,timestamptz) tstzrange range_constructor
+tstzrange(timestamptz,timestamptz,text) tstzrange range_constructor
+daterange(date,date) daterange range_constructor
+daterange(date,date,text) daterange range_constructor
+int8range(int8,int8) int8range range_constructor
+int8range(int8,int8,text) int8range range_constructor
+: The range between two bounds, of which NULL is none. The text, by default `[)`, says which bounds belong to it.
+int4multirange() int4multirange multirange_constructor
+int4multirange(int4range) int4multirange range_to_multirange
+int4multirange(variadic int4range) int4multirange multirange_constructor
+nummultirange() nummultirange multirange_constructor
+nummultirange(numrange) nummultirange range_to_multirange
+nummultirange(variadic numrange) nummultirange multirange_constructor
+tsmultirange() tsmultirange multirange_constructor
+tsmultirange(tsrange) tsmultirange range_to_multirange
+tsmultirange(variadic tsrange) tsmultirange multirange_constructor
+tstzmultirange() tstzmultirange multirange_constructor
+tstzmultirange(tstzrange) tstzmultirange range_to_multirange
+tstzmultirange(variadic tstzrange) tstzmultirange multirange_constructor
+datemultirange() datemultirange multirange_constructor
+datemultirange(daterange) datemultirange range_to_multirange
+datemultirange(variadic daterange) datemultirange multirange_constructor
+int8multirange() int8multirange multirange_constructor
+int8multirange(int8range) int8multirange range_to_multirange
+int8multirange(variadic int8range) int8multirange multirange_constructor
+multirange(anyrange) anymultirange range_to_multirange
+: The multirange with the values of the ranges.
+lower(anyrange) anyelement range_lower
+lower(anymultirange) anyelement range_lower
+upper(anyrange) anyelement range_upper
+upper(anymultirange) anyelement range_upper
+: A bound, or NULL if there is none.
+isempty(anyrange) bool range_empty
+isempty(anymultirange) bool range_empty
+: Whether the range has no value.
+lower_inc(anyrange) bool range_lower_inc
+lower_inc(anymultirange) bool range_lower_inc
+upper_inc(anyrange) bool range_upper_inc
+upper_inc(anymultirange) bool range_upper_inc
+: Whether a bound belongs to the range.
+lower_inf(anyrange) bool range_lower_inf
+lower_inf(anymultirange) bool range_lower_inf
+upper_inf(anyrange) bool range_upper_inf
+upper_inf(anymultirange) bool range_upper_inf
+: Whether the range lacks a bound.
+range_merge(anyrange,anyrange) anyrange range_merge
+range_merge(anymultirange) anyrange range_merge
+: The smallest range that contains the arguments.
+range_contains(anyrange,anyrange) bool range_contains
+range_contained_by(anyrange,anyrange) bool range_contained_by
+range_overlaps(anyrange,anyrange) bool range_overlaps
+range_adjacent(anyrange,anyrange) bool range_adjacent
+range_before(anyrange,anyrange) bool range_before
+range_after(anyrange,anyrange) bool range_after
+range_overleft(anyrange,anyrange) bool range_overleft
+range_overright(anyrange,anyrange) bool range_overright
+: The operators `@>`, `<@`, `&&`, `-\\|-`, `<<`, `>>`, `&<` and `&>`.
+range_union(anyrange,anyrange) anyrange range_union
+range_minus(anyrange,anyrange) anyrange range_minus
+range_intersect(anyrange,anyrange) anyrange range_intersect
+: The operators `+`, `-` and `*`.
 # Text search
 to_tsvector(text) tsvector to_tsvector
 to_tsvector(regconfig,text) tsvector to_tsvector
@@ -981,6 +1049,8 @@ unnest(anyarray) anyelement array_unnest
 : The elements of an array.
 unnest(tsvector) record tsvector_unnest
 : The lexemes of a vector, with their positions and weights.
+unnest(anymultirange) anyrange multirange_unnest
+: The ranges of a multirange.
 ts_token_type(text) record ts_token_type_byname
 ts_token_type(oid) record ts_token_type_byid
 : The kinds of tokens of the parser `default`.
@@ -1097,6 +1167,12 @@ bool_and(bool) bool aggregate_dummy
 every(bool) bool aggregate_dummy
 bool_or(bool) bool aggregate_dummy
 : Whether all values are true; for bool_or, whether any is.
+range_agg(anyrange) anymultirange range_agg
+range_agg(anymultirange) anymultirange range_agg
+: The union of the ranges.
+range_intersect_agg(anyrange) anyrange range_intersect_agg
+range_intersect_agg(anymultirange) anymultirange range_intersect_agg
+: Their intersection.
 bit_and(int2) int2 aggregate_dummy
 bit_and(int4) int4 aggregate_dummy
 bit_and(int8) int8 aggregate_dummy

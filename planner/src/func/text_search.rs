@@ -1,14 +1,11 @@
-//! How calls of text search and of trigrams are resolved: the arguments that settings give, and the names
-//! that users may have taken.
+//! The names of the functions of text search and of trigrams, and the arguments that settings give to them.
 
 use super::Signature;
 use crate::hir::HirScalar;
 use plan::scalar::Unmaterializable;
 use repr::SqlType;
 
-/// Whether a user's function of this name is preferred to the built-in ones. Releases without text search let
-/// users define these, and their calls keep their meaning.
-pub(crate) fn yields_to_users(name: &str) -> bool {
+pub(super) fn has_function(name: &str) -> bool {
     const NAMES: &str =
         "numnode querytree setweight show_limit show_trgm strip get_current_ts_config";
     let parts = ["tsvector", "tsquery", "similarity"];

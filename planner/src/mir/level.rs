@@ -315,8 +315,19 @@ mod tests {
                     .or_else(|| by_text(func))
                     .or_else(|| of_builtins(func));
                 let mut new_types = [
-                    "json", "inet", "cidr", "network_", "bits_", "timetz", "citext", "tsvector",
-                    "tsquery", "trigram_",
+                    "json",
+                    "inet",
+                    "cidr",
+                    "network_",
+                    "bits_",
+                    "timetz",
+                    "citext",
+                    "tsvector",
+                    "tsquery",
+                    "trigram_",
+                    "range_",
+                    "_by_range",
+                    "collat",
                 ]
                 .iter();
                 let is_search = name.starts_with("ts_") && *name != "ts_object_is_visible";

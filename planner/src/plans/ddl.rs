@@ -119,7 +119,7 @@ pub enum DdlPlan {
         nowait: bool,
     },
     /// A table with what it copies from others beside its columns.
-    CreateTableLike {
+    CreateTableWithIndexes {
         table: CreateItemPlan,
         indexes: Vec<CreateIndexPlan>,
         comments: Vec<(Subject, String)>,
@@ -321,6 +321,8 @@ pub struct AlterPlan {
     pub passes: RowRules,
     /// New foreign keys that existing rows are checked for.
     pub references: Vec<ForeignKey>,
+    /// The indexes of new EXCLUDE constraints. `rules` has their rules.
+    pub indexes: Vec<CreateIndexPlan>,
     /// Objects that the change drops.
     pub drop: Option<DropPlan>,
     pub sequences: SequenceChanges,
@@ -421,7 +423,7 @@ impl DdlPlan {
             | DdlPlan::Type(_)
             | DdlPlan::External(_) => plain,
             DdlPlan::CreateView(_)
-            | DdlPlan::CreateTableLike { .. }
+            | DdlPlan::CreateTableWithIndexes { .. }
             | DdlPlan::Drop(_)
             | DdlPlan::DiscardTemp(_)
             | DdlPlan::Function(_)

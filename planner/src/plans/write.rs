@@ -83,6 +83,8 @@ pub enum CheckedRows {
 pub struct ConflictPlan {
     /// The constraints that decide whether a key is taken, by their positions in the table.
     pub arbiters: Vec<usize>,
+    /// The indexes of the EXCLUDE constraints that decide as well. Only DO NOTHING has any.
+    pub exclusions: Vec<GlobalId>,
     /// `None`: DO NOTHING.
     pub update: Option<ConflictUpdate>,
 }

@@ -6,6 +6,7 @@ pub(super) mod comment;
 pub(super) mod create;
 pub(crate) mod create_as;
 pub(super) mod drop;
+mod exclusion;
 pub mod function;
 pub mod index;
 pub(crate) mod like;

@@ -557,7 +557,7 @@ impl<'a> Authorizer<'a> {
             }
             DdlPlan::Comment { on, .. } => self.check_described(on),
             // The tables that LIKE copies were checked when they were looked up.
-            DdlPlan::CreateTableLike { table, .. } => self.check_creates(table),
+            DdlPlan::CreateTableWithIndexes { table, .. } => self.check_creates(table),
             DdlPlan::Type(plan) => self.check_type(&plan.step),
             DdlPlan::External(plan) => self.check_external(plan),
             DdlPlan::Ingest(plan) => self.check_ingest(plan),

@@ -122,6 +122,7 @@ pub fn cast_context(from: &SqlType, to: &SqlType) -> Option<CastContext> {
         (_, T::Citext) => Assignment,
         (T::Citext, to) if !matches!(to, T::Char(_)) => Explicit,
         (T::Cidr, T::Inet) => Implicit,
+        (T::Range(a), T::Multirange(b)) if a == b => Explicit,
         (T::Inet, T::Cidr) => Assignment,
         (T::Json, T::Jsonb) | (T::Jsonb, T::Json) => Assignment,
         (
@@ -177,6 +178,7 @@ pub fn apply(expr: HirScalar, from: &SqlType, to: &SqlType) -> Result<HirScalar,
             let text = apply(expr, from, &T::Text)?;
             return apply(text, &T::Text, to);
         }
+        (T::Range(_), T::Multirange(_)) => "range_to_multirange".to_owned(),
         (T::Inet, T::Cidr) => "network_network".to_owned(),
         (T::Inet, T::Text | T::Varchar(_) | T::Char(_)) => "network_show".to_owned(),
         // The type of the call says which.

@@ -197,9 +197,11 @@ impl<'a> SessionView<'a> {
                 let Ok(name) = Name::new(name) else {
                     return builtin.map(DeclaredType::from);
                 };
-                // Built-in types are searched first, except those of extensions, which a user's
-                // type may replace.
-                if builtin.is_ok() && !syntax::extension::has_type(&name.name) {
+                // Built-in types are searched first, except those that a user's type may replace: the types
+                // of extensions, and ranges, whose names users of older releases may have taken.
+                let yields = syntax::extension::has_type(&name.name)
+                    || crate::func::range::is_type_name(&name.name);
+                if builtin.is_ok() && !yields {
                     return builtin.map(DeclaredType::from);
                 }
                 if let Some(ty) = self.find_type(&name)? {

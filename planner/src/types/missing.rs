@@ -6,11 +6,6 @@ use syntax::error::unsupported_feature;
 
 /// The names of types, the functions that only make or read them, and a hint.
 const MISSING: &[(&str, &str, &str)] = &[
-    (
-        "int4range int8range numrange daterange tsrange tstzrange int4multirange int8multirange nummultirange datemultirange tsmultirange tstzmultirange",
-        "int4range int8range numrange daterange tsrange tstzrange multirange int4multirange int8multirange nummultirange datemultirange tsmultirange tstzmultirange lower_inc upper_inc lower_inf upper_inf isempty range_merge range_agg range_intersect_agg",
-        "Use a column for each bound, and OVERLAPS or comparisons.",
-    ),
     ("money", "money cash_words", "Use numeric."),
     (
         "macaddr macaddr8",

@@ -308,6 +308,7 @@ fn found_column(
             rewrites: rewrites.collect(),
         },
         name: text(row, 1)?,
+        newer_type: ty.clone().filter(is_of_level_4),
         ty: ty.filter(has_same_text),
         type_name: text(row, 8)?,
         number: number(row, 9)?,
@@ -320,6 +321,12 @@ fn found_column(
             .and_then(|oid| enums.get(&oid).cloned()),
         is_citext: is_true(16),
         is_array: is_true(17),
+    })
+}
+
+fn is_of_level_4(ty: &SqlType) -> bool {
+    ty.contains(&|ty| {
+        matches!(ty, SqlType::TsVector | SqlType::TsQuery) || ty.range_kind().is_some()
     })
 }
 
@@ -354,13 +361,15 @@ fn has_same_text(ty: &SqlType) -> bool {
         | SqlType::Jsonb
         | SqlType::JsonPath => true,
         SqlType::Array(element) => has_same_text(element),
-        // Existing sources have these as text, whatever the feature level is.
+        // Sources from before feature level 4 have these as text.
         SqlType::Bit(_)
         | SqlType::VarBit(_)
         | SqlType::TimeTz(_)
         | SqlType::Citext
         | SqlType::TsVector
-        | SqlType::TsQuery => false,
+        | SqlType::TsQuery
+        | SqlType::Range(_)
+        | SqlType::Multirange(_) => false,
         SqlType::RegClass
         | SqlType::RegType
         | SqlType::RegProc

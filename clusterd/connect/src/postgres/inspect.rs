@@ -89,6 +89,8 @@ pub struct FoundColumn {
     pub missing_value: Option<String>,
     /// The column's collation, if that orders text otherwise than this database.
     pub collation: Option<String>,
+    /// A built-in type that columns have from feature level 4 on.
+    pub newer_type: Option<SqlType>,
     /// These describe the type, or the elements of an array, where `ty` is `None`.
     pub enumeration: Option<Arc<FoundEnum>>,
     pub is_citext: bool,
@@ -99,7 +101,7 @@ impl FoundColumn {
     /// The type that the column has here from feature level 4 on, unless that is an enum or unknown.
     pub fn own_type(&self) -> Option<SqlType> {
         let citext = || self.is_citext.then(|| self.with_element(SqlType::Citext));
-        self.ty.clone().or_else(citext)
+        self.ty.clone().or(self.newer_type.clone()).or_else(citext)
     }
 
     /// The type, or an array of it if the column is an array.

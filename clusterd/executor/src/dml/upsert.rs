@@ -12,6 +12,7 @@ use crate::prepare::block_in_place_if;
 use crate::query::{self, check_queues};
 use crate::sequence::written_numbers;
 use crate::transaction::claims::{WriteKind, claim};
+use crate::transaction::exclusion::ExclusionArbiters;
 use catalog::triggers::Event;
 use optimizer::access::lookup::KEYS_MAX;
 use optimizer::optimize::bind_block;
@@ -109,13 +110,18 @@ pub(super) async fn resolve_conflicts(
             .collect();
         claim(attempt, point, item, &refused, WriteKind::Change);
     }
+    let cancel = Arc::clone(attempt.cancel);
+    let exclusions = ExclusionArbiters::open(&state, ts, item.id, &conflict.exclusions, &cancel)?;
     let writer = Writer {
         table,
         conflict,
         touched,
         changed,
     };
-    Ok(writer.write(rows)?)
+    let is_long = rows.len() > INLINE_ROWS_MAX && !conflict.exclusions.is_empty();
+    Ok(block_in_place_if(is_long, || {
+        writer.write(rows, |row| exclusions.admit(attempt.txn, row))
+    })?)
 }
 
 /// A row proposed for insertion.
@@ -299,7 +305,11 @@ struct Writer<'a, 'p> {
 }
 
 impl Writer<'_, '_> {
-    fn write(mut self, rows: Vec<Proposed>) -> Result<()> {
+    fn write(
+        mut self,
+        rows: Vec<Proposed>,
+        mut admit: impl FnMut(&Row) -> Result<bool>,
+    ) -> Result<()> {
         // Only another chunk sees what the last row does to the keys.
         let mut later = rows.len() + usize::from(self.touched.is_load());
         for mut row in rows {
@@ -307,6 +317,7 @@ impl Writer<'_, '_> {
             let found = self.find(&mut row);
             let Proposed { row, keys, new, .. } = row;
             match (found, &self.conflict.update) {
+                (Found::New, _) if !admit(&row)? => {}
                 (Found::New, _) => {
                     if later > 0 {
                         for key in keys {

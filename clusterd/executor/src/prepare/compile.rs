@@ -343,7 +343,7 @@ impl<'a> Compiler<'a> {
                 dml.reads_time |= drawn.chain(called).any(ScalarExpr::contains_mz_now);
                 dml.order_by = p.order_by;
                 dml.drawn = p.drawn;
-                dml.links = self.has_foreign_keys(p.table);
+                dml.links |= self.has_foreign_keys(p.table);
                 dml.sequences = sequences;
                 dml.exec.depends_on.extend(p.views);
                 let update = p.on_conflict.as_ref().and_then(|on| on.update.as_ref());
@@ -371,7 +371,8 @@ impl<'a> Compiler<'a> {
                 let mut dml = self.dml(DmlKind::Update, p.table, p.rows, p.rules, p.returning)?;
                 self.policy_checks(&mut dml, p.checks)?;
                 dml.exec.depends_on.extend(p.views);
-                (dml.sequences, dml.links, dml.finds_locked) = (sequences, links, p.finds_locked);
+                dml.links |= links;
+                (dml.sequences, dml.finds_locked) = (sequences, p.finds_locked);
                 self.triggers(&mut dml, &[Event::Update], &p.assigned)?;
                 Compiled::Dml(Arc::new(dml))
             }
@@ -411,7 +412,7 @@ impl<'a> Compiler<'a> {
                     &assigned,
                 )?;
                 dml.clauses = p.clauses;
-                dml.links = self.has_foreign_keys(p.table) || self.is_referenced(p.table);
+                dml.links |= self.has_foreign_keys(p.table) || self.is_referenced(p.table);
                 Compiled::Dml(Arc::new(dml))
             }
             Plan::Write(WritePlan::With(plan)) => {
@@ -472,6 +473,14 @@ impl<'a> Compiler<'a> {
         let reads_time = reads_time(&rows);
         let finishing = Finishing::trivial(rows.arity());
         let exec = self.select(rows, finishing, None)?;
+        let has_exclusions = kind != DmlKind::Delete
+            && self
+                .values
+                .view
+                .catalog
+                .exclusions_on(table)
+                .next()
+                .is_some();
         Ok(CompiledDml {
             kind,
             table,
@@ -486,7 +495,8 @@ impl<'a> Compiler<'a> {
             conflict: None,
             clauses: vec![],
             returning,
-            links: false,
+            links: has_exclusions,
+            has_exclusions,
             finds_locked: false,
             reads_time,
             random_params: None,
@@ -546,6 +556,7 @@ impl<'a> Compiler<'a> {
         }
         dml.conflict = Some(CompiledConflict {
             arbiters: plan.arbiters.into_iter().map(|key| key as u32).collect(),
+            exclusions: plan.exclusions,
             update,
             sequences,
         });

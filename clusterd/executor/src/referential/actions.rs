@@ -3,7 +3,7 @@
 use crate::dml::called::check_untouched;
 use crate::transaction::claims::WriteKind;
 use crate::transaction::load;
-use crate::transaction::references::{read_children, remaining_child, use_key};
+use crate::transaction::references::{read_rows, remaining_child, use_key};
 use crate::transaction::scratch;
 use crate::trigger::Firing;
 use catalog::Catalog;
@@ -166,9 +166,9 @@ impl CallingAction {
         let Some((changes, new_rows)) = self.rows else {
             return Ok(());
         };
-        read_children(
+        read_rows(
             attempt.txn,
-            &link,
+            link.child_table,
             changes.iter().flat_map(|change| &change.old),
         );
         for mut change in changes {
@@ -345,7 +345,7 @@ impl<'a> ChildChanges<'a> {
             return load::finish(attempt, point, link.child, writer).map(|()| None);
         }
         let children = self.updates.iter().filter(|(_, diff)| *diff < 0);
-        read_children(attempt.txn, link, children.map(|(row, _)| row));
+        read_rows(attempt.txn, link.child_table, children.map(|(row, _)| row));
         scratch::write(
             attempt,
             point,

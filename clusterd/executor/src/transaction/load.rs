@@ -87,6 +87,7 @@ pub fn push(
     attempt.activity().count_loaded(item.id, updates.len());
     block_in_place(|| {
         note_chunk(attempt, point, item, updates)?;
+        super::exclusion::note_chunk(attempt, point, item, updates)?;
         writer.push(updates)
     })
 }

@@ -156,6 +156,7 @@ pub fn set_constraints(
         let due = references.take_due(keys, may_be_undone);
         check_deferred(attempt, due, point)?;
         check_unchecked(attempt, keys, point)?;
+        super::exclusion::check_due(attempt, keys, may_be_undone, point)?;
     }
     Ok(Output::Complete("SET CONSTRAINTS".to_owned()))
 }
@@ -242,22 +243,22 @@ pub(crate) fn remaining_child(
     row: &Row,
 ) -> SqlError {
     if !Bug::FailedReadsUnchecked.is_active() {
-        read_children(txn, link, [row]);
+        read_rows(txn, link.child_table, [row]);
     }
     dangling(context, link, key, Side::Removed)
 }
 
-/// Makes the commit depend on rows of the referencing table.
-pub(crate) fn read_children<'r>(
+/// Makes the commit depend on rows of a table.
+pub(crate) fn read_rows<'r>(
     txn: &mut Transaction,
-    link: &Link<'_>,
+    table: &catalog::Table,
     rows: impl IntoIterator<Item = &'r Row>,
 ) {
     if !txn.records_reads() {
         return;
     }
-    let shard = link.child_table.shard;
-    let spaces = KeySpace::of_table(link.child_table).unwrap_or_default();
+    let shard = table.shard;
+    let spaces = KeySpace::of_table(table).unwrap_or_default();
     let mut keys = BTreeSet::new();
     for row in rows {
         let key = spaces.iter().zip(0..).find_map(|(space, number)| {

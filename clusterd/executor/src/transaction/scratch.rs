@@ -59,6 +59,9 @@ pub fn write_now(
     attempt
         .txn
         .note_references(&catalog, item, &updates, truncate)?;
+    attempt
+        .txn
+        .note_exclusion_keys(&catalog, item.id, &updates)?;
     write_unlinked(attempt, point, item, shard, updates, kind)
 }
 

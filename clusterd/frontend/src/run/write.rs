@@ -69,7 +69,9 @@ pub(super) async fn run_write(
         txn.status_mut().set_read_committed(locks_rows);
     }
     // A handler expects a duplicate key from the statement, not from the commit.
-    let locks_now = has_handlers || !is_plain_insert(compiled);
+    // The writers of a group of an EXCLUDE constraint wait for each other, so that they need not fail at the commit.
+    let has_exclusions = matches!(compiled, Compiled::Dml(dml) if dml.has_exclusions);
+    let locks_now = has_handlers || has_exclusions || !is_plain_insert(compiled);
     if txn.status().is_read_committed() || txn.status().is_block() && locks_now {
         attempt.protect_writes();
     }

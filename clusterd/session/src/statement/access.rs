@@ -196,7 +196,7 @@ impl<'a> AccessMode<'a> {
             },
             DdlPlan::SetTimestampInterval { .. } => writes(alter_tag(ObjectKind::Source)),
             DdlPlan::Comment { .. } => writes("COMMENT"),
-            DdlPlan::CreateTableLike { .. } => writes("CREATE TABLE"),
+            DdlPlan::CreateTableWithIndexes { .. } => writes("CREATE TABLE"),
             DdlPlan::Lock { tables, .. } => AccessMode {
                 changes: tables,
                 ..AccessMode::default()

@@ -162,6 +162,8 @@ pub struct CompiledDml {
     pub returning: Option<Returning>,
     /// Whether the statement changes values that foreign keys depend on.
     pub links: bool,
+    /// Whether it may add keys to an EXCLUDE constraint.
+    pub has_exclusions: bool,
     /// This part finds the rows that it changes by keys of rows that an earlier part of the
     /// statement has locked.
     pub finds_locked: bool,
@@ -212,6 +214,8 @@ fn block_over(exec: &SelectExec, relation: GlobalId) -> Option<Mfp> {
 pub struct CompiledConflict {
     /// The key spaces of the table that decide whether a row is there already.
     pub arbiters: Vec<u32>,
+    /// The indexes of the EXCLUDE constraints that decide as well.
+    pub exclusions: Vec<GlobalId>,
     /// `None`: DO NOTHING.
     pub update: Option<UpdatedRows>,
     /// Values of DO UPDATE that call functions of sequences, which its query leaves out.

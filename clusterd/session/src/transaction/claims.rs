@@ -12,6 +12,8 @@ use table_engine::shard::Shard;
 
 /// The key space in the locks of rows that have no key.
 const WHOLE_ROWS: u32 = u32::MAX;
+/// The key space in the locks of the groups of EXCLUDE constraints.
+const EXCLUSION_GROUPS: u32 = u32::MAX - 1;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Claim {
@@ -43,6 +45,12 @@ pub enum ClaimTarget {
         constraint: GlobalId,
         space: u32,
         key: Row,
+        since: Timestamp,
+    },
+    /// A row is added to a group of an EXCLUDE constraint, which was read at `since`.
+    ExclusionGroup {
+        constraint: GlobalId,
+        group: Row,
         since: Timestamp,
     },
 }
@@ -135,6 +143,9 @@ impl Claim {
                 is_removed,
             } => [writes, row(*space, key, writer.mode(*is_removed))],
             ClaimTarget::Row(whole) => [writes, row(WHOLE_ROWS, whole, writer.mode(false))],
+            ClaimTarget::ExclusionGroup { group, .. } => {
+                [writes, row(EXCLUSION_GROUPS, group, writer.mode(false))]
+            }
             ClaimTarget::Reference {
                 side: Side::Referenced,
                 space,
@@ -164,6 +175,21 @@ impl Claim {
             ClaimTarget::Table => now.last_write() <= point.ts,
             ClaimTarget::Key { space, key, .. } => {
                 latest.key_is_unchanged(shard, *space, key, point.ts)
+            }
+            ClaimTarget::ExclusionGroup {
+                constraint,
+                group,
+                since,
+            } => {
+                let (constraint, key, since) = (*constraint, Some(group.clone()), *since);
+                latest
+                    .check(&Check::KeyRemoved {
+                        shard,
+                        constraint,
+                        key,
+                        since,
+                    })
+                    .is_ok()
             }
             ClaimTarget::Row(row) => {
                 let copies = |shard: &Shard| shard.read(CoveredBy::Nothing).copies_of(row.as_ref());

@@ -12,6 +12,7 @@
 pub mod link;
 pub mod noted;
 
+use super::exclusion::{ExclusionKey, UncheckedExclusions, UncheckedKeys};
 use catalog::rules::Deferral;
 use catalog::{Catalog, Item, ItemKind};
 use link::Link;
@@ -34,6 +35,9 @@ pub struct References {
     /// The keys that the running statement has not settled yet.
     noted: KeyChanges,
     deferred: DeferredKeys,
+    /// Keys of EXCLUDE constraints that wait for the end of the statement, and those that wait for COMMIT.
+    noted_exclusions: UncheckedExclusions,
+    deferred_exclusions: UncheckedExclusions,
     modes: Modes,
     /// Conditions for the commit, by table and key constraint.
     referenced: BTreeMap<(ShardId, GlobalId), Keys>,
@@ -166,6 +170,57 @@ impl References {
         self.deferred.entry((side, name)).or_default().extend(keys);
     }
 
+    pub fn note_exclusion_key(&mut self, name: Name, key: ExclusionKey) {
+        self.reads_own = true;
+        self.noted_exclusions
+            .entry(name)
+            .or_default()
+            .keys
+            .insert(key);
+    }
+
+    /// Notes that all rows of the constraint have to be checked.
+    pub fn note_all_exclusion_keys(&mut self, name: Name) {
+        self.noted_exclusions.entry(name).or_default().are_all = true;
+    }
+
+    pub fn noted_exclusions(&self) -> &UncheckedExclusions {
+        &self.noted_exclusions
+    }
+
+    pub fn take_noted_exclusions(&mut self) -> UncheckedExclusions {
+        std::mem::take(&mut self.noted_exclusions)
+    }
+
+    pub fn defer_exclusion(&mut self, name: Name, keys: UncheckedKeys) {
+        self.deferred_exclusions
+            .entry(name)
+            .or_default()
+            .extend(keys);
+    }
+
+    /// As [`References::take_due`], for EXCLUDE constraints.
+    pub fn take_due_exclusions(
+        &mut self,
+        constraints: Option<&[GlobalId]>,
+        may_be_undone: bool,
+    ) -> UncheckedExclusions {
+        let is_due =
+            |(_, id): &Name, _: &mut UncheckedKeys| constraints.is_none_or(|ids| ids.contains(id));
+        let due: UncheckedExclusions = self.deferred_exclusions.extract_if(.., is_due).collect();
+        if may_be_undone {
+            self.deferred_exclusions.extend(due.clone());
+        }
+        due
+    }
+
+    /// Makes the commit depend on all keys of a constraint, on both sides.
+    pub fn use_all_keys(&mut self, constraint: (ShardId, GlobalId), since: Timestamp) {
+        for side in [Side::Referenced, Side::Removed] {
+            self.keys(side, constraint).add_all(since);
+        }
+    }
+
     pub fn deferred(&self) -> &DeferredKeys {
         &self.deferred
     }
@@ -173,6 +228,7 @@ impl References {
     /// Whether the transaction has deferred a check, or set the mode of a single constraint.
     pub(super) fn has_deferrals(&self) -> bool {
         !self.deferred.is_empty()
+            || !self.deferred_exclusions.is_empty()
             || !self.were_unchecked.is_empty()
             || !self.modes.some_deferred.is_empty()
     }
@@ -251,6 +307,7 @@ impl References {
     /// Forgets the keys that were noted, and those that were used after the first `count`.
     pub(super) fn forget_uses(&mut self, count: usize) {
         self.noted = KeyChanges::default();
+        self.noted_exclusions.clear();
         let later = self.uses.split_off(count.min(self.uses.len()));
         for (side, constraint, used) in later.into_iter().rev() {
             self.keys(side, constraint).take_back(used);
@@ -353,6 +410,7 @@ impl References {
     /// remain: if the rows are gone, nothing refers to their keys.
     pub fn undo(&mut self, modes: Modes) {
         self.noted = KeyChanges::default();
+        self.noted_exclusions.clear();
         self.modes = modes;
     }
 

@@ -35,6 +35,7 @@ use crate::transform::or_joins::or_joins;
 use crate::transform::panes::panes;
 use crate::transform::partition_summaries::partition_summaries;
 use crate::transform::predicate_pushdown::predicate_pushdown;
+use crate::transform::range_bounds::range_bounds;
 use crate::transform::rank_demand::rank_demand;
 use crate::transform::reduce_elision::reduce_elision;
 use crate::transform::share_aggregates::share_aggregates;
@@ -175,7 +176,7 @@ fn optimize_with<E>(
         return Ok(Optimized { mir, plain });
     }
     mir = logical(mir, check)?;
-    if subquery_keys(&mut mir, Joins::CrossProducts) {
+    if subquery_keys(&mut mir, Joins::CrossProducts) | range_bounds(&mut mir) {
         mir = logical(mir, check)?;
     }
     if let Some(maintenance) = maintained {

@@ -76,6 +76,8 @@ impl AggregateFunc {
                 | Datum::Citext(_)
                 | Datum::TsVector(_)
                 | Datum::TsQuery(_)
+                | Datum::Range(_)
+                | Datum::Multirange(_)
                 | Datum::String(_)
                 | Datum::Array(_)
                 | Datum::Record(_)

@@ -69,6 +69,8 @@ pub(super) fn datum_text(datum: Datum<'_>, ty: &SqlType) -> String {
         | Datum::Citext(_)
         | Datum::TsVector(_)
         | Datum::TsQuery(_)
+        | Datum::Range(_)
+        | Datum::Multirange(_)
         | Datum::Array(_)
         | Datum::Record(_)
         | Datum::Jsonb(_)

@@ -244,6 +244,8 @@ fn run<'a>(
                     | Datum::Citext(_)
                     | Datum::TsVector(_)
                     | Datum::TsQuery(_)
+                    | Datum::Range(_)
+                    | Datum::Multirange(_)
                     | Datum::Array(_)
                     | Datum::Jsonb(_)
             ),

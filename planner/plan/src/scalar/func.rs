@@ -34,6 +34,7 @@ mod json;
 mod known;
 mod libraries;
 mod number;
+mod range;
 mod routine;
 pub(crate) mod search;
 mod sequence;
@@ -322,6 +323,7 @@ pub fn all() -> impl Iterator<Item = &'static FuncDef> {
         number::random::TABLE,
         aggregate::reach::TABLE,
         text::regex::TABLE,
+        range::TABLE,
         routine::TABLE,
         sequence::TABLE,
         session::TABLE,

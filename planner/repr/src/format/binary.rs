@@ -1,5 +1,7 @@
 //! Postgres's binary forms. Lengths are compared with what is there before anything is allocated.
 
+mod range;
+
 use super::{bits, bits_fit, name_fit, string};
 use crate::arena::RowArena;
 use crate::array::{ARRAY_DIMS_MAX, ArrayDim, ArrayRef, RecordRef};
@@ -167,6 +169,8 @@ fn read<'a>(
             search::read_vector(reader.take(reader.rest.len())?)?.into_datum(arena)
         }
         SqlType::TsQuery => search::read_query(reader.take(reader.rest.len())?)?.into_datum(arena),
+        SqlType::Range(kind) => crate::range::make_range(range::read(*kind, reader, arena)?, arena),
+        SqlType::Multirange(kind) => range::read_multirange(*kind, reader, arena)?,
         SqlType::Enum(ty) => ty.parse(read_str(reader)?, arena)?,
         SqlType::Composite(ty) => read_composite(ty, reader, arena)?,
         SqlType::Void => Datum::String(""),
@@ -391,6 +395,8 @@ pub fn write_binary(ty: &SqlType, datum: Datum<'_>, out: &mut BytesMut) {
         Datum::Array(v) => write_array(ty, v, out),
         Datum::Record(v) => write_record(ty, v, out),
         Datum::Enum(v) => out.put_slice(v.label().as_bytes()),
+        Datum::Range(v) => range::write(v, out),
+        Datum::Multirange(v) => range::write_multirange(v, out),
         Datum::TsVector(v) => search::write_vector(v, out),
         Datum::TsQuery(v) => search::write_query(v, out),
         Datum::Jsonb(v) => {

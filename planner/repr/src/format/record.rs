@@ -8,7 +8,7 @@ use crate::types::SqlType;
 use crate::{SqlError, SqlState};
 use std::fmt;
 
-fn is_blank(c: char) -> bool {
+pub(super) fn is_blank(c: char) -> bool {
     c.is_ascii_whitespace() || c == '\x0b'
 }
 
@@ -38,7 +38,7 @@ pub(super) fn parse<'a>(
             continue;
         }
         let (field, after) =
-            take_field(rest).ok_or_else(|| malformed("Unexpected end of input."))?;
+            take_field(rest, &[',', ')']).ok_or_else(|| malformed("Unexpected end of input."))?;
         rest = after;
         let field = arena.push_string(field);
         fields.push(parse_datum_by(rules, ty, field, ctx, arena)?);
@@ -53,12 +53,12 @@ pub(super) fn parse<'a>(
 
 /// The text of a field without its quotes, and what follows it; `None` if the field does not end.
 /// Quotes may begin and end anywhere in it.
-fn take_field(text: &str) -> Option<(String, &str)> {
+pub(super) fn take_field<'t>(text: &'t str, ends: &[char]) -> Option<(String, &'t str)> {
     let (mut field, mut is_quoted) = (String::new(), false);
     let mut chars = text.char_indices().peekable();
     while let Some((at, c)) = chars.next() {
         match c {
-            ',' | ')' if !is_quoted => return Some((field, &text[at..])),
+            _ if !is_quoted && ends.contains(&c) => return Some((field, &text[at..])),
             '\\' => field.push(chars.next()?.1),
             '"' if is_quoted && chars.next_if(|(_, next)| *next == '"').is_some() => {
                 field.push('"');
@@ -91,7 +91,7 @@ pub(super) fn write(
     out.write_str(")")
 }
 
-fn write_field(text: &str, out: &mut dyn fmt::Write) -> fmt::Result {
+pub(super) fn write_field(text: &str, out: &mut dyn fmt::Write) -> fmt::Result {
     let special = |c: char| is_blank(c) || matches!(c, '"' | '\\' | '(' | ')' | ',');
     if !text.is_empty() && !text.contains(special) {
         return out.write_str(text);

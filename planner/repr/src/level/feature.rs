@@ -233,5 +233,9 @@ features! {
         JwtRuleOptions,
         /// Text search, and indexes of trigrams.
         TextSearch,
+        /// Ranges, multiranges and EXCLUDE constraints.
+        Ranges,
+        /// Collations other than by bytes.
+        Collations,
     }
 }

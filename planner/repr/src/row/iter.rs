@@ -7,6 +7,7 @@ use crate::enumeration::EnumRef;
 use crate::inet::Inet;
 use crate::json::JsonbRef;
 use crate::numeric::{Numeric, PackedDecimal};
+use crate::range::{MultirangeRef, RangeRef};
 use crate::search::{TsQueryRef, TsVectorRef};
 use crate::time::{Date, Interval, PgTimestamp, Time, TimeTz};
 
@@ -135,6 +136,16 @@ impl<'a> DatumIter<'a> {
         }
     }
 
+    #[inline(never)]
+    fn range(&mut self, tag: u8) -> Datum<'a> {
+        // SAFETY: the invariant of `rest` covers the inside of ranges.
+        let fields = unsafe { RecordRef::from_bytes_unchecked(self.sized()) };
+        match tag {
+            tag::RANGE => Datum::Range(RangeRef(fields)),
+            _ => Datum::Multirange(MultirangeRef(fields)),
+        }
+    }
+
     #[inline]
     fn interval(&mut self) -> Datum<'a> {
         let [m0, m1, m2, m3, d0, d1, d2, d3, micros @ ..] = self.fixed::<16>();
@@ -202,6 +213,7 @@ impl<'a> DatumIter<'a> {
             tag::TIMETZ => *slot = self.timetz(),
             tag::CITEXT => *slot = self.citext(),
             tag::TSVECTOR | tag::TSQUERY => *slot = self.text_search(tag),
+            tag::RANGE | tag::MULTIRANGE => *slot = self.range(tag),
             tag::MZ_TIMESTAMP => *slot = Datum::MzTimestamp(u64::from_le_bytes(self.fixed())),
             tag::BYTES => {
                 let length = usize::from(self.rest[1]);
@@ -285,6 +297,8 @@ pub(super) fn variable_width(bytes: &[u8]) -> usize {
         | tag::CITEXT
         | tag::TSVECTOR
         | tag::TSQUERY
+        | tag::RANGE
+        | tag::MULTIRANGE
         | tag::ARRAY
         | tag::RECORD
         | tag::NUMERIC_LARGE

@@ -65,6 +65,8 @@ impl RowPacker {
             Datum::Oid(v) => self.push_oid(v),
             Datum::MzTimestamp(v) => self.push_fixed(tag::MZ_TIMESTAMP, v.to_le_bytes()),
             Datum::Array(v) => self.push_sized(tag::ARRAY, v.as_bytes()),
+            Datum::Range(v) => self.push_sized(tag::RANGE, v.0.as_bytes()),
+            Datum::Multirange(v) => self.push_sized(tag::MULTIRANGE, v.0.as_bytes()),
             Datum::Record(v) => self.push_sized(tag::RECORD, v.as_bytes()),
             Datum::Jsonb(v) => self.push_by_length(tag::JSONB, tag::JSONB_LONG, v.as_bytes()),
             Datum::Enum(v) => {
@@ -160,6 +162,20 @@ impl RowPacker {
     pub fn push_record<'a, D: Borrow<Datum<'a>>>(&mut self, fields: impl IntoIterator<Item = D>) {
         let start = self.begin_sized(tag::RECORD);
         self.extend(fields);
+        self.end_sized(start);
+    }
+
+    /// Pushes a range with the fields that [`crate::range`] describes.
+    pub(crate) fn push_range<'a>(&mut self, fields: impl IntoIterator<Item = Datum<'a>>) {
+        let start = self.begin_sized(tag::RANGE);
+        self.extend(fields);
+        self.end_sized(start);
+    }
+
+    /// The same for the ranges of a multirange.
+    pub(crate) fn push_multirange<'a>(&mut self, ranges: impl Iterator<Item = [Datum<'a>; 5]>) {
+        let start = self.begin_sized(tag::MULTIRANGE);
+        ranges.for_each(|fields| self.push_range(fields));
         self.end_sized(start);
     }
 

@@ -64,6 +64,9 @@ pub(super) const CITEXT: u8 = 0x42;
 /// 4 bytes of length. Both from `Level(4)` on.
 pub(super) const TSVECTOR: u8 = 0x43;
 pub(super) const TSQUERY: u8 = 0x44;
+/// 4 bytes of length, then packed datums. Both from `Level(4)` on.
+pub(super) const RANGE: u8 = 0x45;
+pub(super) const MULTIRANGE: u8 = 0x46;
 /// `STRING + n`: a string of n = 0..=127 bytes.
 pub(super) const STRING: u8 = 0x80;
 pub(super) const STRING_SHORT_MAX: usize = 127;

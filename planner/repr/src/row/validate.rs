@@ -4,8 +4,10 @@ use super::iter::sign_extended;
 use super::pack::wide_int_bytes;
 use super::tag;
 use crate::array::ARRAY_DIMS_MAX;
+use crate::array::RecordRef;
 use crate::error::ReprError;
 use crate::numeric::{Numeric, SCALE_MAX, check_packed};
+use crate::range::{MultirangeRef, RangeRef};
 use crate::search::{TsQueryRef, TsVectorRef};
 use crate::short_bytes::as_text;
 use crate::time::{Time, TimeTz};
@@ -116,6 +118,19 @@ impl<'a> Validator<'a> {
                 self.at += 5;
                 self.nested(offset + width, depth)?;
             }
+            tag::RANGE | tag::MULTIRANGE => {
+                self.at += 5;
+                self.nested(offset + width, depth)?;
+                // SAFETY: `nested` has checked that these are packed datums.
+                let fields = unsafe { RecordRef::from_bytes_unchecked(&datum[5..]) };
+                let is_valid = match tag {
+                    tag::RANGE => RangeRef(fields).is_valid(),
+                    _ => MultirangeRef(fields).is_valid(),
+                };
+                if !is_valid {
+                    return Err(malformed("range is not in its canonical form"));
+                }
+            }
             tag::TIME => check_time(datum).map_err(malformed)?,
             tag::TIMETZ => check_timetz(&datum[1..]).map_err(malformed)?,
             tag::CITEXT => check_utf8(&datum[5..]).map_err(malformed)?,
@@ -187,6 +202,8 @@ fn variable_width(bytes: &[u8], offset: usize) -> Result<usize, ReprError> {
         | tag::CITEXT
         | tag::TSVECTOR
         | tag::TSQUERY
+        | tag::RANGE
+        | tag::MULTIRANGE
         | tag::ARRAY
         | tag::RECORD
         | tag::NUMERIC_LARGE

@@ -126,7 +126,14 @@ pub(crate) fn table_call(
     match (name, args.len()) {
         ("generate_series", 2 | 3) => generate_series(qcx, args, missing),
         ("unnest", 1) => {
-            let arg = args.remove(0);
+            let mut arg = args.remove(0);
+            if let SqlType::Multirange(kind) = arg.ty {
+                arg = crate::func::exact(
+                    "multirange_to_array",
+                    vec![arg.expr],
+                    SqlType::Range(kind).array_of(),
+                )?;
+            }
             let element = element_of(&arg)?;
             let func = TableFunc::Unnest {
                 element: element.clone(),

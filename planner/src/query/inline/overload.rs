@@ -114,7 +114,7 @@ pub(super) fn resolve(
             .into_iter()
             .unzip()
     };
-    let (signatures, matches) = func::text_search::yields_to_users(&name.name)
+    let (signatures, matches) = func::yields_to_users(&name.name)
         .then(|| candidates(false))
         .filter(|(own, _)| !matches!(func::select(own, &types), Choice::None))
         .unwrap_or_else(|| candidates(true));

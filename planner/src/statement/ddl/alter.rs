@@ -24,7 +24,9 @@ use super::ttl::{alter_ttl, check_column_stays, is_ttl_option};
 use crate::hir::HirScalar;
 use crate::names::Relation;
 use crate::plans::AlterLocking;
-use crate::plans::{AddedColumn, AlterPlan, DdlPlan, DropPlan, Plan, SequenceChanges};
+use crate::plans::{
+    AddedColumn, AlterPlan, CreateIndexPlan, DdlPlan, DropPlan, Plan, SequenceChanges,
+};
 use crate::session::SessionView;
 use crate::statement::connector::ingest::alter::add_columns;
 use crate::statement::connector::sink::{alter_sink, check_key_stays, check_view_keys_stay};
@@ -65,6 +67,8 @@ struct Draft {
     checked: Vec<Rule>,
     /// The same for foreign keys.
     references: Vec<ForeignKey>,
+    /// The indexes of new EXCLUDE constraints.
+    indexes: Vec<CreateIndexPlan>,
     /// Foreign keys of other tables that refer to a key which the table loses, with their names.
     unlinked: Vec<(GlobalId, String)>,
     added: Vec<AddedColumn>,
@@ -276,6 +280,7 @@ fn draft(session: &SessionView<'_>, item: &Item, table: &Table) -> Draft {
         rules: session.catalog.rules.of(item.id).to_vec(),
         checked: vec![],
         references: vec![],
+        indexes: vec![],
         unlinked: vec![],
         added: vec![],
         called: vec![],
@@ -459,6 +464,7 @@ fn finish_draft(
         rules,
         checked: _,
         references,
+        indexes,
         unlinked,
         broken,
         sequences,
@@ -512,6 +518,7 @@ fn finish_draft(
         tag,
         passes,
         references,
+        indexes,
         not_null: not_null.into_iter().collect(),
         rules: (rules != before.rules.of(item.id)).then_some(rules),
         called: of_new_columns(called)?,
@@ -649,6 +656,7 @@ impl AlterPlan {
             retyped: vec![],
             passes: RowRules::default(),
             references: vec![],
+            indexes: vec![],
             drop: None,
             triggers: None,
             security: None,

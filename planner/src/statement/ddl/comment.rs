@@ -178,7 +178,13 @@ fn constraint_of(
     };
     let keys = keys.iter().map(|key| (key.id, key.name.as_str()));
     let rules = session.catalog.rules.of(item.id).iter();
-    let mut constraints = keys.chain(rules.filter_map(Rule::constraint));
+    let exclusions = session
+        .catalog
+        .exclusions_on(item.id)
+        .map(|(index, _)| (index.id, index.name.as_str()));
+    let mut constraints = keys
+        .chain(rules.filter_map(Rule::constraint))
+        .chain(exclusions);
     match constraints.find(|(_, name)| *name == wanted) {
         Some((id, _)) => Ok(Subject::Constraint(id)),
         None => {

@@ -77,6 +77,7 @@ pub(crate) fn plan_drop(session: &SessionView<'_>, drop: &Drop) -> Result<Plan, 
                 Ok(item) => {
                     guard.check_drops(item.id)?;
                     check_not_identity(session, item)?;
+                    super::exclusion::check_not_exclusion(session.catalog, item)?;
                     wanted.push(item.id);
                 }
                 Err(e) if drop.if_exists && e.is_missing_object() => {
@@ -411,6 +412,11 @@ fn check_clusters(
     drop: &Drop,
     clusters: &[ClusterId],
 ) -> Result<(), SqlError> {
+    // The table would stay, and silently lose its constraint.
+    let mut items = clusters
+        .iter()
+        .flat_map(|cluster| items_on(session, *cluster));
+    items.try_for_each(|item| super::exclusion::check_not_exclusion(session.catalog, item))?;
     for cluster in clusters.iter().filter(|_| !drop.cascade) {
         let found = session.catalog.clusters.get(cluster);
         let name = found.map_or("", |c| &c.name);

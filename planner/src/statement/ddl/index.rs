@@ -24,6 +24,7 @@ use catalog::{Index, IndexKey, Item, ItemKind};
 use plan::ScalarExpr;
 use repr::{Feature, GlobalId, Notice, RelationDesc, SqlError, SqlState};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use syntax::ast::sql::{Expr, Spanned};
 use syntax::ast::{CreateIndex, position};
 use syntax::error::unsupported_feature;
@@ -34,15 +35,7 @@ pub(crate) fn create_index(
     session: &SessionView<'_>,
     create: &CreateIndex,
 ) -> Result<Plan, SqlError> {
-    if let Some(method) = &create.method {
-        let name = fold(method);
-        if !is_method(&name) {
-            let message = format!("access method \"{name}\" does not exist");
-            return Err(
-                SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(position(method.span))
-            );
-        }
-    }
+    check_method(create)?;
     let on_name = Name::new(&create.on)?;
     let on = match session.resolve(&on_name)? {
         Relation::Item(item) => item,
@@ -57,6 +50,30 @@ pub(crate) fn create_index(
         }
     };
     session.guard()?.check_indexes(on)?;
+    index_on(session, create, on, on_name.position)
+}
+
+pub(super) fn check_method(create: &CreateIndex) -> Result<(), SqlError> {
+    match create
+        .method
+        .as_ref()
+        .filter(|method| !is_method(&fold(method)))
+    {
+        Some(method) => {
+            let message = format!("access method \"{}\" does not exist", fold(method));
+            Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(position(method.span)))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Plans an index of the relation that is named at `on_position`.
+pub(super) fn index_on(
+    session: &SessionView<'_>,
+    create: &CreateIndex,
+    on: &Arc<Item>,
+    on_position: usize,
+) -> Result<Plan, SqlError> {
     let desc = item_desc(on).filter(|_| on.sequence().is_none());
     let Some(desc) = desc else {
         let message = format!("cannot create index on relation \"{}\"", on.name);
@@ -65,7 +82,7 @@ pub(crate) fn create_index(
             None => "indexes",
         };
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
-            .at(on_name.position)
+            .at(on_position)
             .with_detail(format!("This operation is not supported for {kind}.")));
     };
     let (keys, exprs) = index_keys(session, create, on, &desc)?;
@@ -78,7 +95,7 @@ pub(crate) fn create_index(
         }
     }
     let name = match &create.name {
-        None => index_name(session, create, on, &keys, &desc),
+        None => index_name(session, create, on, &keys, &desc, "idx"),
         Some(name) => {
             let name = fold(name);
             if taken_names(session, on.schema).contains(&name) {
@@ -238,12 +255,13 @@ fn index_keys(
     Ok((keys, exprs))
 }
 
-fn index_name(
+pub(super) fn index_name(
     session: &SessionView<'_>,
     create: &CreateIndex,
     on: &Item,
     keys: &[IndexKey],
     desc: &RelationDesc,
+    label: &str,
 ) -> String {
     let column = |column: usize| desc.names[column].as_str();
     let keys = keys.iter().map(|key| match key.column {
@@ -254,7 +272,7 @@ fn index_name(
     let included = included.iter().map(|name| Ok(name.as_str()));
     let parts = index_column_names(keys.chain(included));
     let taken = taken_names(session, on.schema);
-    free_name(&on.name, Some(&parts.join("_")), "idx", |name| {
+    free_name(&on.name, Some(&parts.join("_")), label, |name| {
         taken.contains(name)
     })
 }

@@ -1,5 +1,6 @@
 //! CREATE TABLE with LIKE: the columns of another relation become columns of the statement.
 
+use super::exclusion::{add_exclusion, as_exclusion};
 use super::rules::key::mark;
 use super::rules::{key_parts, order_of, predicate_of};
 use super::sequence::text::{identity_column, identity_of};
@@ -20,6 +21,8 @@ use plan::ScalarExpr;
 use repr::{GlobalId, ShardId, SqlError, SqlState, SqlType};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use syntax::ast::ConstraintNotes;
+use syntax::ast::sql::CreateTable;
 use syntax::ast::sql::{self, TableConstraint};
 use syntax::ast::{CreateTableLike, Like, Statement};
 use syntax::error::unsupported_feature;
@@ -107,10 +110,55 @@ pub(crate) fn create_table_like(
     let comments = copied_comments(session, &table.item, &sources);
     copy_unique_indexes(session, &mut table, &sources);
     let indexes = copied_indexes(session, &mut table, &sources)?;
+    with_indexes(session, &create, table, indexes, comments)
+}
+
+/// CREATE TABLE without LIKE.
+pub(crate) fn create_plain_table(
+    session: &SessionView<'_>,
+    create: &CreateTable,
+    notes: &ConstraintNotes,
+    temporary: bool,
+) -> Result<Plan, SqlError> {
+    match create_table(session, create, notes, temporary)? {
+        Plan::Ddl(DdlPlan::CreateTable(table)) => {
+            with_indexes(session, create, table, vec![], vec![])
+        }
+        other => Ok(other),
+    }
+}
+
+/// The plan of a new table, with the indexes of its EXCLUDE constraints after these.
+fn with_indexes(
+    session: &SessionView<'_>,
+    create: &CreateTable,
+    mut table: CreateItemPlan,
+    mut indexes: Vec<CreateIndexPlan>,
+    comments: Vec<(Subject, String)>,
+) -> Result<Plan, SqlError> {
+    let mut exclusions = create
+        .constraints
+        .iter()
+        .filter_map(as_exclusion)
+        .peekable();
+    if exclusions.peek().is_some() {
+        let (mut after, id) = (session.catalog.clone(), table.item.id);
+        let items = [&table.item]
+            .into_iter()
+            .chain(&table.with)
+            .chain(indexes.iter().map(|index| &index.item));
+        after.items.extend(items.cloned().map(Arc::new));
+        Arc::make_mut(&mut after.rules).set(id, table.rules.clone());
+        after.next_id = next_id(&table) + indexes.len() as u64;
+        for constraint in exclusions {
+            indexes.push(add_exclusion(session, &mut after, id, constraint)?);
+        }
+        table.rules = after.rules.of(id).to_vec();
+    }
     Ok(if comments.is_empty() && indexes.is_empty() {
         Plan::Ddl(DdlPlan::CreateTable(table))
     } else {
-        Plan::Ddl(DdlPlan::CreateTableLike {
+        Plan::Ddl(DdlPlan::CreateTableWithIndexes {
             table,
             indexes,
             comments,
@@ -245,7 +293,10 @@ fn copied_indexes<'a>(
             let included = index_form(catalog.rules.of(source.id), original.id).included;
             let included = included.iter().map(|column| columns[*column].name.as_str());
             let about = names.chain(included).collect::<Vec<_>>().join("_");
-            let name = free_name(&table.name, Some(&about), "idx", |name| {
+            let label = catalog
+                .exclusion_of(source.id, original.id)
+                .map_or("idx", |_| "excl");
+            let name = free_name(&table.name, Some(&about), label, |name| {
                 taken.contains(name)
             });
             taken.insert(name.clone());

@@ -98,7 +98,7 @@ fn create_retaining(
         Plan::Ddl(
             create @ (DdlPlan::CreateTable(_)
             | DdlPlan::CreateTableAs(_)
-            | DdlPlan::CreateTableLike { .. }
+            | DdlPlan::CreateTableWithIndexes { .. }
             | DdlPlan::CreateTableFromPrepared { .. }
             | DdlPlan::CreateMaterializedView(_)
             | DdlPlan::CreateIndex(_)

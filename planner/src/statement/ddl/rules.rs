@@ -519,6 +519,9 @@ fn has_one_text(ty: &SqlType) -> bool {
             | SqlType::Bit(_)
             | SqlType::VarBit(_)
     ) || is_string(ty)
+        || ty
+            .range_kind()
+            .is_some_and(|kind| has_one_text(&kind.subtype()))
 }
 
 /// The columns that an expression names, each once.

@@ -1,5 +1,6 @@
 //! CREATE TABLE.
 
+use super::exclusion::as_exclusion;
 use super::rules::foreign_key::{deferral, deferral_words, foreign_key_definition};
 use super::rules::{RuleDrafts, check_definition, generation_of};
 use super::sequence::column::{identity_option, serial_type};
@@ -191,7 +192,7 @@ pub(crate) fn create_table(
         }
     }
     for constraint in &create.constraints {
-        if !rules.take_constraint(constraint) {
+        if as_exclusion(constraint).is_none() && !rules.take_constraint(constraint) {
             drafts.push(table_constraint(constraint, &columns)?);
         }
     }

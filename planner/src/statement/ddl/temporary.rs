@@ -74,7 +74,7 @@ pub(crate) fn creating(
             | DdlPlan::CreateSequence(create),
         ) => Some(create),
         Plan::Ddl(DdlPlan::CreateTableAs(create)) => Some(&mut create.create),
-        Plan::Ddl(DdlPlan::CreateTableLike { table, .. }) => Some(table),
+        Plan::Ddl(DdlPlan::CreateTableWithIndexes { table, .. }) => Some(table),
         _ => None,
     };
     if let Some(create) = create {

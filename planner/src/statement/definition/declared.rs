@@ -369,6 +369,7 @@ pub struct IndexForm<'a> {
     pub parameters: &'a [String],
     /// A UNIQUE index of a view.
     pub is_unique: bool,
+    pub exclusion: Option<&'a catalog::exclusion::Exclusion>,
 }
 
 pub fn index_form(rules: &[Rule], index: GlobalId) -> IndexForm<'_> {
@@ -378,6 +379,7 @@ pub fn index_form(rules: &[Rule], index: GlobalId) -> IndexForm<'_> {
         included: &[],
         parameters: &[],
         is_unique: false,
+        exclusion: None,
     };
     for with in attributes(rules, Part::Index(index)) {
         match with {
@@ -386,6 +388,7 @@ pub fn index_form(rules: &[Rule], index: GlobalId) -> IndexForm<'_> {
             Attribute::Included(included) => form.included = included,
             Attribute::Parameters(parameters) => form.parameters = parameters,
             Attribute::Unique => form.is_unique = true,
+            Attribute::Exclusion(exclusion) => form.exclusion = Some(exclusion),
             Attribute::Collation(_)
             | Attribute::Upstream(_)
             | Attribute::Ttl(_)

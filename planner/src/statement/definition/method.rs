@@ -56,6 +56,12 @@ const CLASSES: &[Class] = &[
     Class::usual(GIN, "tsvector_ops", |ty| *ty == SqlType::TsVector),
     Class::usual(GIST, "tsvector_ops", |ty| *ty == SqlType::TsVector),
     Class::usual(GIST, "tsquery_ops", |ty| *ty == SqlType::TsQuery),
+    Class::usual(GIST, "range_ops", is_range),
+    Class::usual(SPGIST, "range_ops", is_range),
+    Class::usual(BRIN, "range_inclusion_ops", is_range),
+    Class::usual(GIST, "multirange_ops", |ty| {
+        matches!(ty, SqlType::Multirange(_))
+    }),
     Class::named(GIN, "gin_trgm_ops", is_collatable),
     Class::named(GIST, "gist_trgm_ops", is_collatable),
     Class::named(GIST, "inet_ops", is_address),
@@ -75,6 +81,10 @@ fn has_minmax(ty: &SqlType) -> bool {
 
 fn is_scalar(ty: &SqlType) -> bool {
     has_minmax(ty) || matches!(ty, SqlType::Bool | SqlType::Enum(_))
+}
+
+fn is_range(ty: &SqlType) -> bool {
+    matches!(ty, SqlType::Range(_))
 }
 
 fn is_address(ty: &SqlType) -> bool {

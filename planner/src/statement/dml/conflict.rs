@@ -40,7 +40,9 @@ pub(crate) fn on_conflict(
     inference: Option<&Inference>,
 ) -> Result<ConflictPlan, SqlError> {
     let has_target = on.conflict_target.is_some() || inference.is_some();
+    let exclusions = exclusion_arbiters(session, target, on, has_target)?;
     let arbiters = match inference {
+        _ if has_target && !exclusions.is_empty() => vec![],
         Some(inference) => inferred(session, planner, target, scope, inference)?,
         None => arbiters(target, on.conflict_target.as_ref())?,
     };
@@ -64,7 +66,37 @@ pub(crate) fn on_conflict(
             Some(conflict_update(session, planner, target, scope, update)?)
         }
     };
-    Ok(ConflictPlan { arbiters, update })
+    Ok(ConflictPlan {
+        arbiters,
+        exclusions,
+        update,
+    })
+}
+
+/// The EXCLUDE constraint that the target names, or all of the table's if there is no target.
+fn exclusion_arbiters(
+    session: &SessionView<'_>,
+    target: &Target<'_>,
+    on: &OnConflict,
+    has_target: bool,
+) -> Result<Vec<repr::GlobalId>, SqlError> {
+    let named = match &on.conflict_target {
+        Some(ConflictTarget::OnConstraint(name)) => Some(Name::new(name)?.name),
+        Some(ConflictTarget::Columns { .. }) | None => None,
+    };
+    let all = session.catalog.exclusions_on(target.item.id);
+    let chosen = all.filter(|(index, _)| !has_target || named.as_ref() == Some(&index.name));
+    let each = chosen.map(|(index, exclusion)| {
+        if exclusion.deferral != catalog::rules::Deferral::NotDeferrable {
+            return Err(deferrable_arbiter());
+        }
+        if has_target && matches!(on.action, OnConflictAction::DoUpdate(_)) {
+            let message = "ON CONFLICT DO UPDATE not supported with exclusion constraints";
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        Ok(index.id)
+    });
+    each.collect()
 }
 
 fn conflict_update(
@@ -184,13 +216,16 @@ fn inferred(
 fn check_arbiters(target: &Target<'_>, arbiters: &[usize]) -> Result<(), SqlError> {
     let keys = &target.table.keys;
     if arbiters.iter().any(|key| keys[*key].kind.is_deferrable()) {
-        Err(SqlError::new(
-            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-            "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters",
-        ))
-    } else {
-        Ok(())
+        return Err(deferrable_arbiter());
     }
+    Ok(())
+}
+
+fn deferrable_arbiter() -> SqlError {
+    SqlError::new(
+        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters",
+    )
 }
 
 fn no_arbiter() -> SqlError {

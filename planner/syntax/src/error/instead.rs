@@ -167,10 +167,6 @@ const INSTEAD: &[(&str, &str)] = &[
         "SHOW CREATE takes a relation, an index or a type.",
     ),
     // Options.
-    (
-        "an EXCLUDE constraint",
-        "A UNIQUE index on expressions excludes equal values.",
-    ),
     ("the extension hstore", "Use jsonb."),
     (
         "the extension",

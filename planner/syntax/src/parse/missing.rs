@@ -15,7 +15,6 @@ const MISSING: &[(&str, &str, &str)] = &[
     ("CREATE", "TABLE _ . _ OF", "a table of a composite type"),
     ("CREATE", "EXISTS _ OF", "a table of a composite type"),
     ("CREATE", "WITH ( OIDS", "a table with OIDs"),
-    ("", "EXCLUDE USING", "an EXCLUDE constraint"),
     ("CREATE", "TRUSTED LANGUAGE", "CREATE LANGUAGE"),
     ("CREATE", "PROCEDURAL LANGUAGE", "CREATE LANGUAGE"),
     ("CREATE", "TRANSFORM FOR", "CREATE TRANSFORM"),

@@ -151,6 +151,8 @@ fn sort_prefix(value: Datum<'_>, buffer: &mut Vec<u8>) -> u64 {
             | Datum::Inet(_)
             | Datum::TsVector(_)
             | Datum::TsQuery(_)
+            | Datum::Range(_)
+            | Datum::Multirange(_)
             | Datum::TimeTz(_)
             | Datum::Citext(_)
     );

@@ -6,6 +6,22 @@ use crate::support::node::{Node, column, run};
 use crate::support::warnings::warnings_of;
 
 #[test]
+fn ranges_and_vectors_keep_their_types() {
+    run(async {
+        let schema = "create table stays (nights daterange primary key, rooms int4multirange[], words tsvector);
+          insert into stays values ('[2024-01-01,2024-01-09]', array['{[10,12),[1,3]}'::int4multirange], 'sea view'), ('empty', null, '')";
+        let desk = Application::without_source(Node::start(), schema).await;
+        assert_eq!(warnings_of(&desk.node, &source("")).await, [""; 0]);
+        desk.there(&["update stays set nights = nights * '[2024-01-05,)'"])
+            .await;
+        desk.soon_same(
+            "select lower(nights), rooms[1] @> 3, words @@ 'sea' from stays order by nights",
+        )
+        .await;
+    });
+}
+
+#[test]
 fn enums_and_citext_keep_their_meaning_and_one_warning_lists_other_types() {
     run(async {
         let schema = r#"create extension citext; create type urgency as enum ('low', 'medium', 'high'); create domain level as urgency;

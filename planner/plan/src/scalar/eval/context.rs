@@ -74,6 +74,9 @@ fn type_of(datum: Datum<'_>) -> SqlType {
         Datum::Citext(_) => SqlType::Citext,
         Datum::TsVector(_) => SqlType::TsVector,
         Datum::TsQuery(_) => SqlType::TsQuery,
+        // The text of a range is the same whatever its kind is.
+        Datum::Range(_) => SqlType::Range(repr::RangeKind::Int32),
+        Datum::Multirange(_) => SqlType::Multirange(repr::RangeKind::Int32),
         Datum::Oid(_) => SqlType::Oid,
         Datum::MzTimestamp(_) => SqlType::MzTimestamp,
         Datum::Array(array) => {

@@ -16,6 +16,7 @@ use catalog::rules::{Deferral, Rule};
 use catalog::{Catalog, Item, ItemKind, KeyConstraint, KeyConstraintKind};
 use repr::{GlobalId, Notice, SqlError, SqlState};
 use std::sync::Arc;
+use syntax::ast::sql::ExcludeConstraint;
 use syntax::ast::sql::{ConstraintUsingIndex, Ident, TableConstraint};
 use syntax::ast::{ConstraintNotes, position};
 use syntax::parse::fold;
@@ -32,6 +33,11 @@ pub(super) fn add_constraint(
             return use_index(session, draft, using, true);
         }
         TableConstraint::UniqueUsingIndex(using) => return use_index(session, draft, using, false),
+        TableConstraint::Exclude(_) if !is_valid => {
+            let message = "EXCLUDE constraints cannot be marked NOT VALID";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        TableConstraint::Exclude(exclude) => return add_exclusion(session, draft, exclude),
         _ => {}
     }
     let mut rules = RuleDrafts::default();
@@ -53,6 +59,30 @@ pub(super) fn add_constraint(
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
     add_key(session, draft, key)
+}
+
+fn add_exclusion(
+    session: &SessionView<'_>,
+    draft: &mut Draft,
+    constraint: &ExcludeConstraint,
+) -> Result<(), SqlError> {
+    let (mut after, table) = (draft.catalog(session.catalog), draft.item.id);
+    for (id, _) in &draft.broken {
+        after.items.remove(id);
+    }
+    after.items.extend(
+        draft
+            .indexes
+            .iter()
+            .map(|index| Arc::new(index.item.clone())),
+    );
+    Arc::make_mut(&mut after.rules).set(table, std::mem::take(&mut draft.rules));
+    after.next_id = draft.id().0;
+    let index =
+        crate::statement::ddl::exclusion::add_exclusion(session, &mut after, table, constraint)?;
+    draft.indexes.push(index);
+    draft.rules = after.rules.of(table).to_vec();
+    Ok(())
 }
 
 /// Adds CHECK constraints, foreign keys and generated columns.
@@ -240,6 +270,11 @@ pub(super) fn drop_constraint(
     let has_name = |rule: &Rule| rule.constraint().is_some_and(|(_, name)| name == wanted);
     if let Some(at) = draft.rules.iter().position(has_name) {
         draft.rules.remove(at);
+        return Ok(());
+    }
+    if let Some((index, _)) = session.catalog.exclusion_named(draft.item.id, &wanted) {
+        draft.rules.retain(|rule| rule.index() != Some(index.id));
+        draft.broken.push((index.id, wanted));
         return Ok(());
     }
     let mut keys = draft.table.keys.iter();

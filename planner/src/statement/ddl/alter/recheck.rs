@@ -69,6 +69,12 @@ pub(super) fn recheck(session: &SessionView<'_>, draft: &mut Draft) -> Result<()
             index_expression_type(&after, table, &key.sql)?;
         }
     }
+    let mut with_rules = after.clone();
+    std::sync::Arc::make_mut(&mut with_rules.rules).set(table.id, rules);
+    let mut exclusions = with_rules.exclusions_on(table.id);
+    exclusions.try_for_each(|(index, _)| {
+        crate::statement::ddl::exclusion::check_operators(&with_rules, table.id, index)
+    })?;
     check_foreign_keys(&after, draft)
 }
 

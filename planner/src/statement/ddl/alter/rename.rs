@@ -138,6 +138,14 @@ pub(super) fn rename_constraint(
             ..AlterPlan::of_items(kind, item.id, vec![])
         })));
     }
+    if let Some((index, _)) = session.catalog.exclusion_named(item.id, &name) {
+        let renamed = Item {
+            name: fold(to),
+            ..Item::clone(index)
+        };
+        check_name_free(session, item, &renamed.name)?;
+        return redefined(session, index, renamed, kind);
+    }
     if !has_it {
         let message = format!(
             "constraint \"{name}\" for table \"{}\" does not exist",

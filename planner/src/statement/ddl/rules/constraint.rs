@@ -94,7 +94,12 @@ pub(super) fn constraint_names<'a>(
     let keys = keys_of(table).iter().filter(|key| key.kind.is_constraint());
     let rules = catalog.rules.of(table.id).iter();
     let rules = rules.filter_map(|rule| Some(rule.constraint()?.1));
-    keys.map(|key| key.name.as_str()).chain(rules)
+    let exclusions = catalog
+        .exclusions_on(table.id)
+        .map(|(index, _)| index.name.as_str());
+    keys.map(|key| key.name.as_str())
+        .chain(rules)
+        .chain(exclusions)
 }
 
 /// `table_column_label`. If that is too long, the longer of the first two parts is shortened.

@@ -201,6 +201,15 @@ pub(crate) fn deferrable_keys(
                 let mut others = super::constraint::constraint_names(catalog, item);
                 is_constraint |= others.any(|other| other == name.name);
             }
+            if let Some(item) = catalog.item_by_name(schema.id, &name.name)
+                && let ItemKind::Index(index) = &item.kind
+            {
+                found.extend(
+                    catalog
+                        .exclusion_of(index.on, item.id)
+                        .map(|of| (item.id, of.deferral)),
+                );
+            }
             let triggers = catalog.triggers().filter(|(table, trigger)| {
                 trigger.name == name.name
                     && catalog

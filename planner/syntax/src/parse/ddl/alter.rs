@@ -327,7 +327,7 @@ fn add(parser: &mut StatementParser<'_>) -> Parse<AlterAction> {
     let word = parser.word(0);
     if matches!(
         word.as_deref(),
-        Some("CONSTRAINT" | "PRIMARY" | "UNIQUE" | "FOREIGN" | "CHECK")
+        Some("CONSTRAINT" | "PRIMARY" | "UNIQUE" | "FOREIGN" | "CHECK" | "EXCLUDE")
     ) {
         let constraint = parser.sql(|p| p.parse_optional_table_constraint())?;
         let constraint = constraint.ok_or_else(|| parser.unexpected())?;
@@ -335,12 +335,6 @@ fn add(parser: &mut StatementParser<'_>) -> Parse<AlterAction> {
             constraint: Box::new(constraint),
             is_valid: !parser.accept(&["NOT", "VALID"]),
         });
-    }
-    if word.as_deref() == Some("EXCLUDE") {
-        return Ok(unsupported_action(
-            parser,
-            "an EXCLUDE constraint".to_owned(),
-        ));
     }
     parser.accept(&["COLUMN"]);
     let if_not_exists = parser.accept(&["IF", "NOT", "EXISTS"]);

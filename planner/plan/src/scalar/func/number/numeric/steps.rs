@@ -88,6 +88,8 @@ pub(crate) fn to_text(datum: Datum<'_>) -> usize {
         | Datum::Citext(_)
         | Datum::TsVector(_)
         | Datum::TsQuery(_)
+        | Datum::Range(_)
+        | Datum::Multirange(_)
         | Datum::Oid(_)
         | Datum::MzTimestamp(_)
         | Datum::Enum(_) => 0,
