@@ -14,7 +14,8 @@
 //! that [passes a bound](batch_executor::TimeWindow).
 //!
 //! A refresh that has read many rows for a small result *keeps* that result, and so spares the next one its
-//! first run. A kept [summary](super::summary) is adjusted by a delta instead.
+//! first run. A [summary](super::summary) is adjusted by a delta instead, and kept. So only its first change
+//! needs a run, which gives the rows before that change.
 //!
 //! A follower whose refreshes become costly changes to a dataflow. If its role may have none, it is *paced*:
 //! it goes on with larger refreshes, and rests after each.
@@ -437,7 +438,9 @@ impl Follower {
         }
         if is_only_input && self.added_ranges <= ADDED_RANGES_MAX {
             if self.plan.summary.is_some() {
-                if let Some(step) = Box::pin(self.adjust(input, rows, first, last)).await {
+                if let Some(step) =
+                    Box::pin(self.adjust(input, rows, first, last, timestamps)).await
+                {
                     return Ok(step);
                 }
             } else if let Some(delta) = self.delta(input, rows, last).await? {
@@ -455,16 +458,25 @@ impl Follower {
         rows: Rows,
         first: Timestamp,
         last: Timestamp,
+        timestamps: Timestamps,
     ) -> Option<Step> {
-        let (plan, old) = (Arc::clone(&self.plan), self.kept.clone()?);
+        let (plan, was_kept) = (Arc::clone(&self.plan), self.kept.is_some());
         let delta = self.delta(input, rows, last).await.ok()??;
         let (changes, _memory) = self.consolidated(delta.rows).ok()?;
+        if !was_kept {
+            // If the adjustment fails, the refresh takes these rows.
+            let old = self.limited_run(first - 1, last, timestamps).await.ok()?;
+            self.kept = Some(Arc::new(old.rows));
+        }
+        let old = self.kept.clone()?;
         let new = plan.summary.as_ref()?.adjusted(
             &old,
             changes,
             &self.params,
             (&self.subscriber.runner, &plan.ctx),
         )?;
+        let metrics = &self.subscriber.adapter().subscriptions().metrics;
+        metrics.refreshes.inc_by((!was_kept).into());
         let kept = to_keep(&new);
         let changes = self.difference(old.to_vec(), new, last).await.ok()?;
         let ranges = self.with_ranges(delta.reads);
@@ -627,6 +639,35 @@ impl Follower {
         timestamps: Timestamps,
     ) -> Result<Step, Interruption> {
         self.partners = None;
+        self.subscriber
+            .adapter()
+            .subscriptions()
+            .metrics
+            .refreshes
+            .inc();
+        let new = self.limited_run(last, last, timestamps).await?;
+        let old = match &self.kept {
+            Some(kept) => kept.to_vec(),
+            None => self.limited_run(first - 1, last, timestamps).await?.rows,
+        };
+        self.added_ranges = 0;
+        let was_costly = new.rows_read > KEPT_READ_FACTOR_MIN * new.rows.len() as u64;
+        let kept = was_costly.then(|| to_keep(&new.rows)).flatten();
+        let changes = self.difference(old, new.rows, last).await?;
+        Ok(Step {
+            valid_until: new.valid_until,
+            kept,
+            ..self.finish(first, last, changes, self.by_input(new.reads))?
+        })
+    }
+
+    /// Runs the summary, or else the query, at a time, within the limits of a step that ends at `last`.
+    async fn limited_run(
+        &mut self,
+        time: Timestamp,
+        last: Timestamp,
+        timestamps: Timestamps,
+    ) -> Result<RecordedRows, Interruption> {
         let second = last / 1_000_000;
         let rows_read = if self.refreshed.0 == second {
             self.refreshed.1
@@ -642,41 +683,20 @@ impl Follower {
         if rows_read > per_second_max {
             return Err(Interruption::Unavailable(out_of_work()));
         }
-        self.subscriber
-            .adapter()
-            .subscriptions()
-            .metrics
-            .refreshes
-            .inc();
         let mir = self
             .plan
             .summary
             .as_ref()
             .map_or(&self.plan.mir, Summary::plan);
         let (mir, work) = (bind_mir(mir, &self.params), WorkLimit::Rows(rows_max));
-        let new = self.run(&mir, &self.plan.indexes, last, work, None).await?;
-        let (old, read) = match &self.kept {
-            Some(kept) => (kept.to_vec(), new.rows_read),
-            None => {
-                let old = self
-                    .run(&mir, &self.plan.indexes, first - 1, work, None)
-                    .await?;
-                (old.rows, new.rows_read + old.rows_read)
-            }
-        };
-        (self.refreshed, self.added_ranges) = ((second, rows_read + read), 0);
+        let run = self.run(&mir, &self.plan.indexes, time, work, None).await?;
+        self.refreshed = (second, rows_read + run.rows_read);
         if let Method::Paced(until) = &mut self.method {
-            let rest = Duration::from_micros(read * 1_000_000 / PACED_ROWS_PER_SECOND_MAX);
-            *until = Some(self.subscriber.adapter().host().clock.now() + rest);
+            let rest = Duration::from_micros(run.rows_read * 1_000_000 / PACED_ROWS_PER_SECOND_MAX);
+            let now = self.subscriber.adapter().host().clock.now();
+            *until = Some(until.map_or(now, |until| until.max(now)) + rest);
         }
-        let was_costly = new.rows_read > KEPT_READ_FACTOR_MIN * new.rows.len() as u64;
-        let kept = was_costly.then(|| to_keep(&new.rows)).flatten();
-        let changes = self.difference(old, new.rows, last).await?;
-        Ok(Step {
-            valid_until: new.valid_until,
-            kept,
-            ..self.finish(first, last, changes, self.by_input(new.reads))?
-        })
+        Ok(run)
     }
 
     /// Changes to the next method for costly refreshes.
