@@ -243,6 +243,9 @@ pub fn build(
     if signature.func == "timetz_zone" && !is_fixed_zone(&coerced[0]) {
         coerced.push(HirScalar::Unmaterializable(Unmaterializable::Now));
     }
+    if let Some(condition) = range::containing_now(signature.func, &coerced, &types) {
+        return Ok(Typed::bool(condition));
+    }
     text_search::complete(signature, &mut coerced);
     let expr = cast::call(signature.func, coerced, ret.clone())?;
     Ok(Typed::new(expr, ret))

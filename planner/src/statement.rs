@@ -202,7 +202,9 @@ fn plan_whole(
             &create.name,
             create.temporary,
             params,
-            |p, temporary, _| ddl::like::create_plain_table(p.session, create, notes, temporary),
+            |p, temporary, _| {
+                ddl::new_table::create_plain_table(p.session, create, notes, temporary)
+            },
         ),
         Statement::CreateTableLike(like) => {
             let sql::CreateTable {

@@ -86,6 +86,7 @@ impl Drop for Attempt<'_> {
             let noted;
             (*self.txn.current_mut(), self.parts.running, noted) = *caller;
             self.txn.references_mut().restore_noted(noted);
+            self.txn.references_mut().leave_nested();
         }
     }
 }
@@ -117,6 +118,7 @@ impl Attempt<'_> {
             std::mem::replace(&mut self.parts.running, running),
             self.txn.references_mut().take_noted(),
         );
+        self.txn.references_mut().enter_nested();
         let mut nested = self.again();
         nested.caller = Some(Box::new(caller));
         nested

@@ -20,6 +20,7 @@ pub struct Exclusion {
 pub enum ExclusionOperator {
     Equal,
     Overlaps,
+    Adjacent,
     NotEqual,
 }
 
@@ -28,6 +29,7 @@ impl ExclusionOperator {
         match self {
             ExclusionOperator::Equal => "=",
             ExclusionOperator::Overlaps => "&&",
+            ExclusionOperator::Adjacent => "-|-",
             ExclusionOperator::NotEqual => "<>",
         }
     }

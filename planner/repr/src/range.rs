@@ -230,6 +230,18 @@ pub fn overlap(a: Datum<'_>, b: Datum<'_>) -> bool {
     intersection(a, b).next().is_some()
 }
 
+/// The smallest extent that contains a range or a multirange. `None` if that is empty.
+pub fn hull(value: Datum<'_>) -> Option<Extent<'_>> {
+    extents(value).reduce(Extent::hull)
+}
+
+/// Whether one of two ranges or multiranges ends where the other begins.
+pub fn are_adjacent(a: Datum<'_>, b: Datum<'_>) -> bool {
+    hull(a)
+        .zip(hull(b))
+        .is_some_and(|(a, b)| a.upper == b.lower || b.upper == a.lower)
+}
+
 /// The extents that two ranges or multiranges have in common, in linear time.
 pub fn intersection<'a>(a: Datum<'a>, b: Datum<'a>) -> impl Iterator<Item = Extent<'a>> {
     let (mut a, mut b) = (extents(a).peekable(), extents(b).peekable());

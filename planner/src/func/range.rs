@@ -1,8 +1,10 @@
-//! The signatures of functions of ranges, and their aggregates.
+//! The signatures of functions of ranges, their aggregates, and their comparison with the time.
 //!
 //! There is a fixed number of range types, so a line of a table with `anyrange` or `anymultirange` stands for one
 //! signature for each of them. The choice among overloads then needs no rule for polymorphic ranges.
 
+use crate::hir::HirScalar;
+use plan::scalar::Unmaterializable;
 use repr::{RangeKind, SqlType};
 
 pub(super) fn is_generic(line: &str) -> bool {
@@ -41,4 +43,38 @@ pub(super) fn final_function(aggregate: &str, ty: &SqlType) -> Option<(&'static 
         "range_agg" => ("range_agg_finalfn", SqlType::Multirange(kind)),
         _ => ("range_intersect_agg_finalfn", ty.clone()),
     })
+}
+
+/// `period @> now()` as two inequalities, which views and subscriptions can follow as the time passes. `None` for
+/// any other call.
+pub(super) fn containing_now(
+    func: &str,
+    args: &[HirScalar],
+    types: &[SqlType],
+) -> Option<HirScalar> {
+    let (range, time, ty) = match (func, args, types) {
+        ("range_contains_elem", [range, time], [SqlType::Range(kind), _])
+        | ("elem_contained_by_range", [time, range], [_, SqlType::Range(kind)]) => {
+            (range, time, kind.subtype())
+        }
+        _ => return None,
+    };
+    let reads_now =
+        time.any(&mut |e| matches!(e, HirScalar::Unmaterializable(Unmaterializable::Now)));
+    // Both are evaluated twice.
+    let is_simple = |e: &HirScalar| {
+        !e.has_subquery()
+            && !e.has_table_func()
+            && !e.any(&mut |e| matches!(e, HirScalar::Call { func, .. } if !func.folds()))
+    };
+    if !reads_now || ty.category() != 'D' || !is_simple(range) || !is_simple(time) {
+        return None;
+    }
+    let bound = |func| HirScalar::call(func, vec![range.clone()], ty.clone());
+    let pairs = [
+        [bound("range_first_time"), time.clone()],
+        [time.clone(), bound("range_last_time")],
+    ];
+    let both = pairs.map(|pair| HirScalar::call("le", pair.into(), SqlType::Bool));
+    Some(HirScalar::call("and", both.into(), SqlType::Bool))
 }

@@ -11,6 +11,7 @@ pub mod function;
 pub mod index;
 pub(crate) mod like;
 pub(super) mod lock;
+pub(super) mod new_table;
 pub mod policy;
 pub(super) mod retain;
 pub mod rules;

@@ -73,6 +73,37 @@ fn a_booking_after_the_snapshot_of_a_transaction_counts() {
 }
 
 #[test]
+fn a_writer_of_many_groups_waits_instead_of_failing() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(BOOKINGS).await, node.sql().await);
+        let fill = |first: u32, last: u32| {
+            format!(
+                "insert into bookings select i, '[1,2)' from generate_series({first}, {last}) i"
+            )
+        };
+        at_level(&b, "read committed").await;
+        must(&a, &format!("begin; {}", book("a", 1, 5))).await;
+        assert_eq!(
+            after_wait(
+                &b,
+                &format!("begin; {}; commit", fill(1, 1500)),
+                &a,
+                "commit"
+            )
+            .await,
+            OK
+        );
+        must(
+            &b,
+            &format!("begin; {}; {}", fill(2001, 2600), fill(3001, 3600)),
+        )
+        .await;
+        assert_eq!(after_wait(&a, &book("b", 1, 5), &b, "commit").await, OK);
+    });
+}
+
+#[test]
 fn the_error_shows_the_other_row_only_to_those_who_may_read_it() {
     run(async {
         let node = Node::start();
@@ -90,6 +121,16 @@ fn the_error_shows_the_other_row_only_to_those_who_may_read_it() {
             error.starts_with(VIOLATION) && !error.contains("17"),
             "{error}"
         );
+        must(
+            &sql,
+            "reset role; grant select (room) on bookings to guest; set role guest",
+        )
+        .await;
+        let probe = format!(
+            "{} on conflict on constraint bookings_lower_during_excl do nothing",
+            book("a", 1, 99)
+        );
+        assert_eq!(sql.state(&probe).await, "42501");
     });
 }
 

@@ -111,7 +111,17 @@ pub(super) async fn resolve_conflicts(
         claim(attempt, point, item, &refused, WriteKind::Change);
     }
     let cancel = Arc::clone(attempt.cancel);
-    let exclusions = ExclusionArbiters::open(&state, ts, item.id, &conflict.exclusions, &cancel)?;
+    let mut exclusions =
+        ExclusionArbiters::open(&state, ts, item.id, &conflict.exclusions, &cancel)?;
+    if let Some(pending) = attempt
+        .txn
+        .current()
+        .pending()
+        .filter(|_| !conflict.exclusions.is_empty())
+    {
+        let updates = pending.updates(shard).to_vec();
+        exclusions.add_pending(attempt.txn, &updates)?;
+    }
     let writer = Writer {
         table,
         conflict,

@@ -378,6 +378,7 @@ impl Driver {
         plan: &SharedPlan,
         permit: Option<DataflowPermit>,
     ) -> Result<Source> {
+        let is_scanned = self.config.scan(plan, &self.latest()).is_some();
         let Some(plan) = plan
             .around_error(&self.config.subscriber, &error, true)
             .await
@@ -391,7 +392,10 @@ impl Driver {
             }
             self.rest()
         } else {
-            self.config.interval
+            Interval {
+                with_snapshot: self.config.interval.with_snapshot && !is_scanned,
+                ..self.config.interval
+            }
         };
         self.bridge(plan, interval, permit).await.map_err(|_| error)
     }
@@ -496,7 +500,10 @@ impl Driver {
                 }
             };
             let SubscribeBatch { updates, upper, .. } = match (batch, &plan) {
-                (Err(error), Some(plan)) => return self.avoid(error, plan, permit).await,
+                // Only this dataflow can follow a view's replacement that is still to come.
+                (Err(error), Some(plan)) if changes.is_settled(self.latest().catalog()) => {
+                    return self.avoid(error, plan, permit).await;
+                }
                 (batch, _) => batch?,
             };
             let mut updates = updates?;

@@ -468,7 +468,10 @@ impl Follower {
             let old = self.limited_run(first - 1, last, timestamps).await.ok()?;
             self.kept = Some(Arc::new(old.rows));
         }
-        let old = self.kept.clone()?;
+        let old = self
+            .kept
+            .clone()
+            .filter(|old| bytes_of(old) <= KEPT_BYTES_MAX)?;
         let new = plan.summary.as_ref()?.adjusted(
             &old,
             changes,

@@ -19,6 +19,7 @@ use repr::{Datum, Diff, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::registry::CancelHandle;
+use session::transaction::Transaction;
 use session::transaction::claims::{Claim, ClaimTarget};
 use session::transaction::exclusion::{
     ExclusionIndex, ExclusionKey, UncheckedExclusions, UncheckedKeys,
@@ -27,6 +28,7 @@ use session::transaction::reads::Read;
 use session::transaction::references::{KEYS_LISTED_MAX, Name, Side, violated};
 use session::transaction::row_access::{CoveredBy, RowAccess};
 use state::State;
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 use table_engine::table::{IndexReader, TableIndex};
@@ -171,17 +173,12 @@ fn claim_groups(
     let (constraint, since) = (index.index.id, point.ts);
     let mut groups = Vec::from_iter(unchecked.keys.iter());
     groups.dedup_by(|a, b| index.is_same_group(a, b));
+    let references = attempt.txn.references_mut();
     if unchecked.are_all || groups.len() > KEYS_LISTED_MAX {
-        attempt
-            .txn
-            .references_mut()
-            .use_all_keys((shard, constraint), since);
-        return attempt.txn.writes_mut().add_claims([Claim {
-            shard,
-            target: ClaimTarget::Table,
-        }]);
+        references.use_all_keys((shard, constraint), since);
+        groups.clear();
     }
-    for key in groups {
+    let claim = |key: &ExclusionKey| {
         // Equal values have equal sort keys, also where their bytes in a row differ.
         let mut bytes = constraint.0.to_be_bytes().to_vec();
         key.parts()[..index.group_parts()]
@@ -189,21 +186,23 @@ fn claim_groups(
             .for_each(|part| sort_key::push(*part, &mut bytes));
         let group = Row::pack_slice(&[Datum::Bytes(&bytes)]);
         for side in [Side::Referenced, Side::Removed] {
-            attempt
-                .txn
-                .references_mut()
-                .use_key(side, (shard, constraint), &group, since);
+            references.use_key(side, (shard, constraint), &group, since);
         }
-        let target = ClaimTarget::ExclusionGroup {
+        ClaimTarget::ExclusionGroup {
             constraint,
             group,
             since,
-        };
-        attempt
-            .txn
-            .writes_mut()
-            .add_claims([Claim { shard, target }]);
+        }
+    };
+    let mut targets = Vec::from_iter(groups.into_iter().map(claim));
+    // Now every other writer would fail the commit.
+    if references.uses_all_keys((shard, constraint)) {
+        targets = vec![ClaimTarget::Table];
     }
+    attempt
+        .txn
+        .writes_mut()
+        .add_claims(targets.into_iter().map(|target| Claim { shard, target }));
 }
 
 /// A row of the index.
@@ -219,6 +218,8 @@ struct ExclusionReader<'a> {
     state: &'a State,
     ts: Timestamp,
     rows: IndexReader,
+    /// Stored rows that an earlier part of the statement has deleted.
+    deleted: BTreeSet<Row>,
     cancel: &'a CancelHandle,
 }
 
@@ -254,6 +255,7 @@ impl<'a> ExclusionReader<'a> {
             state,
             ts,
             rows,
+            deleted: BTreeSet::new(),
             cancel,
         }))
     }
@@ -272,6 +274,7 @@ impl<'a> ExclusionReader<'a> {
             &|| self.cancel.check().is_ok(),
             |row, copies| {
                 match self.index.key_of(row) {
+                    Ok(_) if !self.deleted.is_empty() && self.deleted.contains(&row.to_row()) => {}
                     Ok(Some(key)) => {
                         return see(
                             Entry {
@@ -378,8 +381,25 @@ impl<'a> ExclusionArbiters<'a> {
         readers.collect::<Result<_>>().map(ExclusionArbiters)
     }
 
+    /// Takes account of the changes that earlier parts of the statement hold back.
+    pub fn add_pending(&mut self, txn: &mut Transaction, updates: &[(Row, Diff)]) -> Result<()> {
+        for reader in &mut self.0 {
+            for (row, diff) in updates {
+                if *diff < 0 {
+                    reader.deleted.insert(row.clone());
+                } else if *diff > 0
+                    && let Some(key) = reader.index.key_of(row.as_ref())?
+                {
+                    txn.references_mut()
+                        .note_exclusion_key(reader.index.name(), key);
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Whether the row conflicts neither with a stored row nor with one that the statement has let in before.
-    pub fn admit(&self, txn: &mut session::transaction::Transaction, row: &Row) -> Result<bool> {
+    pub fn admit(&self, txn: &mut Transaction, row: &Row) -> Result<bool> {
         let mut keys = vec![];
         for reader in &self.0 {
             let index = &reader.index;
@@ -443,18 +463,14 @@ fn violation(
             .iter()
             .map(|column| column.ty.clone().nullable(true)),
     );
-    let mut parts = Vec::from_iter(
-        index
-            .exclusion
-            .tree_order()
-            .into_iter()
-            .zip(index.computed.key()),
-    );
-    parts.sort_unstable_by_key(|(place, _)| *place);
-    let types = Vec::from_iter(parts.into_iter().map(|(_, expr)| expr.typ(&types).ty));
+    let types = index.as_declared(index.computed.key().iter().map(|expr| expr.typ(&types).ty));
     let [key, other] = [key, &other.key].map(|key| {
         let names = definition.keys.iter().map(|key| key.sql.as_str());
-        values_text(attempt.context, names.zip(&types), &index.as_declared(key))
+        values_text(
+            attempt.context,
+            names.zip(&types),
+            &Row::pack(index.as_declared(key.parts().into_iter())),
+        )
     });
     error.with_detail(format!("Key {key} conflicts with {other_is} {other}."))
 }

@@ -160,7 +160,7 @@ pub struct CompiledDml {
     /// The clauses of a MERGE.
     pub clauses: Vec<MergeClausePlan>,
     pub returning: Option<Returning>,
-    /// Whether the statement changes values that foreign keys depend on.
+    /// Whether the statement changes values that foreign keys or EXCLUDE constraints depend on.
     pub links: bool,
     /// Whether it may add keys to an EXCLUDE constraint.
     pub has_exclusions: bool,

@@ -8,7 +8,7 @@ use plan::ComputedIndex;
 use plan::KeyOutcome;
 use plan::scalar::EvalCtx;
 use repr::error::Result;
-use repr::range::{extents, overlap};
+use repr::range::{are_adjacent, extents, overlap};
 use repr::{Datum, Diff, GlobalId, Row, RowArena, RowPacker, RowRef, SqlError, SqlState};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -122,7 +122,9 @@ impl<'a> ExclusionIndex<'a> {
             KeyOutcome::Error => return Err(self.error_of(row)),
         };
         let can_match = |(part, operator): (Datum<'_>, &ExclusionOperator)| match operator {
-            ExclusionOperator::Overlaps => extents(part).next().is_some(),
+            ExclusionOperator::Overlaps | ExclusionOperator::Adjacent => {
+                extents(part).next().is_some()
+            }
             ExclusionOperator::Equal | ExclusionOperator::NotEqual => !part.is_null(),
         };
         let can_conflict = key.iter().zip(&self.operators).all(can_match);
@@ -165,6 +167,7 @@ impl<'a> ExclusionIndex<'a> {
             .all(|((a, b), operator)| match operator {
                 ExclusionOperator::Equal => a == b,
                 ExclusionOperator::Overlaps => overlap(a, b),
+                ExclusionOperator::Adjacent => are_adjacent(a, b),
                 ExclusionOperator::NotEqual => a != b,
             })
     }
@@ -179,11 +182,11 @@ impl<'a> ExclusionIndex<'a> {
         }
     }
 
-    /// The parts of a key in the order of the constraint's definition.
-    pub fn as_declared(&self, key: &ExclusionKey) -> Row {
-        let mut parts = Vec::from_iter(self.exclusion.tree_order().into_iter().zip(key.0.iter()));
+    /// Something for each part of the tree's key, in the order of the constraint's definition.
+    pub fn as_declared<T>(&self, parts: impl Iterator<Item = T>) -> Vec<T> {
+        let mut parts = Vec::from_iter(self.exclusion.tree_order().into_iter().zip(parts));
         parts.sort_unstable_by_key(|(place, _)| *place);
-        Row::pack(parts.into_iter().map(|(_, part)| part))
+        parts.into_iter().map(|(_, part)| part).collect()
     }
 }
 

@@ -38,6 +38,8 @@ pub struct References {
     /// Keys of EXCLUDE constraints that wait for the end of the statement, and those that wait for COMMIT.
     noted_exclusions: UncheckedExclusions,
     deferred_exclusions: UncheckedExclusions,
+    /// The noted keys of the statements that have called the running one. Its rollback leaves them alone.
+    callers_exclusions: Vec<UncheckedExclusions>,
     modes: Modes,
     /// Conditions for the commit, by table and key constraint.
     referenced: BTreeMap<(ShardId, GlobalId), Keys>,
@@ -188,8 +190,31 @@ impl References {
         &self.noted_exclusions
     }
 
+    /// A check of neighbours is complete only if no other keys are unchecked. So a caller that has some checks the
+    /// returned keys again.
     pub fn take_noted_exclusions(&mut self) -> UncheckedExclusions {
+        for (name, keys) in &self.noted_exclusions {
+            if let Some(of_caller) = self
+                .callers_exclusions
+                .iter_mut()
+                .find_map(|of| of.get_mut(name))
+            {
+                of_caller.extend(keys.clone());
+            }
+        }
         std::mem::take(&mut self.noted_exclusions)
+    }
+
+    pub(crate) fn enter_nested(&mut self) {
+        self.callers_exclusions
+            .push(std::mem::take(&mut self.noted_exclusions));
+    }
+
+    pub(crate) fn leave_nested(&mut self) {
+        let of_caller = self.callers_exclusions.pop().unwrap_or_default();
+        for (name, keys) in std::mem::replace(&mut self.noted_exclusions, of_caller) {
+            self.noted_exclusions.entry(name).or_default().extend(keys);
+        }
     }
 
     pub fn defer_exclusion(&mut self, name: Name, keys: UncheckedKeys) {
@@ -217,8 +242,16 @@ impl References {
     /// Makes the commit depend on all keys of a constraint, on both sides.
     pub fn use_all_keys(&mut self, constraint: (ShardId, GlobalId), since: Timestamp) {
         for side in [Side::Referenced, Side::Removed] {
-            self.keys(side, constraint).add_all(since);
+            let keys = self.keys(side, constraint);
+            let before = KeyUse::Overflowed(keys.clone());
+            keys.add_all(since);
+            self.uses.push((side, constraint, before));
         }
+    }
+
+    /// Whether the commit depends on all keys of a constraint, because they are too many to be listed.
+    pub fn uses_all_keys(&self, constraint: (ShardId, GlobalId)) -> bool {
+        matches!(self.removed.get(&constraint), Some(Keys::Many(_)))
     }
 
     pub fn deferred(&self) -> &DeferredKeys {

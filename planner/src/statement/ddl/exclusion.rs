@@ -105,10 +105,11 @@ fn operator(written: &ExcludeConstraintOperator) -> Result<ExclusionOperator, Sq
     match symbol {
         "=" => Ok(ExclusionOperator::Equal),
         "&&" => Ok(ExclusionOperator::Overlaps),
+        "-|-" => Ok(ExclusionOperator::Adjacent),
         "<>" | "!=" => Ok(ExclusionOperator::NotEqual),
         _ => Err(
             unsupported_feature(format!("the operator {symbol} in an EXCLUDE constraint"))
-                .with_hint("Use =, <>, or && of ranges."),
+                .with_hint("Use =, <>, or && or -|- of ranges."),
         ),
     }
 }
@@ -137,27 +138,34 @@ pub(super) fn check_operators(
     for (key, operator) in index.keys.iter().zip(&exclusion.operators) {
         let ty = plan_stored_expr(catalog, table, &key.sql)?.typ(&types).ty;
         let (symbol, name) = (operator.symbol(), ty.base_name());
-        let is_overlap = *operator == ExclusionOperator::Overlaps;
+        let is_of_ranges = matches!(
+            operator,
+            ExclusionOperator::Overlaps | ExclusionOperator::Adjacent
+        );
         if ty.has_uneven_padding()
-            || is_overlap && matches!(ty, SqlType::Array(_) | SqlType::Inet | SqlType::Cidr)
+            || is_of_ranges && matches!(ty, SqlType::Array(_) | SqlType::Inet | SqlType::Cidr)
         {
             return Err(unsupported_feature(format!(
                 "the operator {symbol} of type {name} in an EXCLUDE constraint"
             ))
             .with_hint("Cast the key to text for =, or make a range of it for &&."));
         }
-        if is_overlap && ty.range_kind().is_none() {
-            let message = format!("operator does not exist: {name} && {name}");
+        if is_of_ranges && ty.range_kind().is_none() {
+            let message = format!("operator does not exist: {name} {symbol} {name}");
             return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
         }
-        if *operator != ExclusionOperator::Equal && matches!(form.method, "btree" | "hash") {
+        let is_lacking = match operator {
+            ExclusionOperator::Equal => false,
+            ExclusionOperator::NotEqual if ty.range_kind().is_some() => true,
+            _ => matches!(form.method, "btree" | "hash"),
+        };
+        if is_lacking {
             let message = format!(
                 "operator {symbol} is not a member of an operator family of method {}",
                 form.method
             );
-            return Err(
-                SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint("Add USING gist.")
-            );
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                .with_hint("Method gist has <> of scalars, and && and -|- of ranges."));
         }
     }
     Ok(())
@@ -182,4 +190,33 @@ pub(super) fn check_not_exclusion(catalog: &Catalog, item: &Item) -> Result<(), 
             "You can drop constraint {name} on table {table} instead."
         )),
     )
+}
+
+/// The constraints among the rules of a table, as CREATE TABLE has them.
+pub(super) fn definitions<'a>(
+    catalog: &'a Catalog,
+    rules: &'a [Rule],
+) -> impl Iterator<Item = String> {
+    rules.iter().filter_map(|rule| {
+        let (exclusion, item) = (
+            rule.attribute()?.as_exclusion()?,
+            catalog.item(rule.index()?)?,
+        );
+        let ItemKind::Index(index) = &item.kind else {
+            return None;
+        };
+        let keys = index.keys.iter().zip(&exclusion.operators);
+        let keys = Vec::from_iter(
+            keys.map(|(key, operator)| format!("{} WITH {}", key.sql, operator.symbol())),
+        );
+        let predicate = super::rules::predicate_of(rules, item.id)
+            .map_or_else(String::new, |sql| format!(" WHERE ({sql})"));
+        Some(format!(
+            "CONSTRAINT {} EXCLUDE USING {} ({}){predicate}{}",
+            syntax::name::quote(&item.name),
+            index_form(rules, item.id).method,
+            keys.join(", "),
+            super::rules::foreign_key::deferral_words(exclusion.deferral)
+        ))
+    })
 }

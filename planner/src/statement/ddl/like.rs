@@ -1,6 +1,6 @@
 //! CREATE TABLE with LIKE: the columns of another relation become columns of the statement.
 
-use super::exclusion::{add_exclusion, as_exclusion};
+use super::new_table::with_indexes;
 use super::rules::key::mark;
 use super::rules::{key_parts, order_of, predicate_of};
 use super::sequence::text::{identity_column, identity_of};
@@ -21,8 +21,6 @@ use plan::ScalarExpr;
 use repr::{GlobalId, ShardId, SqlError, SqlState, SqlType};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use syntax::ast::ConstraintNotes;
-use syntax::ast::sql::CreateTable;
 use syntax::ast::sql::{self, TableConstraint};
 use syntax::ast::{CreateTableLike, Like, Statement};
 use syntax::error::unsupported_feature;
@@ -111,59 +109,6 @@ pub(crate) fn create_table_like(
     copy_unique_indexes(session, &mut table, &sources);
     let indexes = copied_indexes(session, &mut table, &sources)?;
     with_indexes(session, &create, table, indexes, comments)
-}
-
-/// CREATE TABLE without LIKE.
-pub(crate) fn create_plain_table(
-    session: &SessionView<'_>,
-    create: &CreateTable,
-    notes: &ConstraintNotes,
-    temporary: bool,
-) -> Result<Plan, SqlError> {
-    match create_table(session, create, notes, temporary)? {
-        Plan::Ddl(DdlPlan::CreateTable(table)) => {
-            with_indexes(session, create, table, vec![], vec![])
-        }
-        other => Ok(other),
-    }
-}
-
-/// The plan of a new table, with the indexes of its EXCLUDE constraints after these.
-fn with_indexes(
-    session: &SessionView<'_>,
-    create: &CreateTable,
-    mut table: CreateItemPlan,
-    mut indexes: Vec<CreateIndexPlan>,
-    comments: Vec<(Subject, String)>,
-) -> Result<Plan, SqlError> {
-    let mut exclusions = create
-        .constraints
-        .iter()
-        .filter_map(as_exclusion)
-        .peekable();
-    if exclusions.peek().is_some() {
-        let (mut after, id) = (session.catalog.clone(), table.item.id);
-        let items = [&table.item]
-            .into_iter()
-            .chain(&table.with)
-            .chain(indexes.iter().map(|index| &index.item));
-        after.items.extend(items.cloned().map(Arc::new));
-        Arc::make_mut(&mut after.rules).set(id, table.rules.clone());
-        after.next_id = next_id(&table) + indexes.len() as u64;
-        for constraint in exclusions {
-            indexes.push(add_exclusion(session, &mut after, id, constraint)?);
-        }
-        table.rules = after.rules.of(id).to_vec();
-    }
-    Ok(if comments.is_empty() && indexes.is_empty() {
-        Plan::Ddl(DdlPlan::CreateTable(table))
-    } else {
-        Plan::Ddl(DdlPlan::CreateTableWithIndexes {
-            table,
-            indexes,
-            comments,
-        })
-    })
 }
 
 fn copied_comments<'a>(
@@ -427,7 +372,7 @@ fn columns_of(
 }
 
 /// The first id that a table which is about to be created leaves free.
-fn next_id(create: &CreateItemPlan) -> u64 {
+pub(super) fn next_id(create: &CreateItemPlan) -> u64 {
     let constraints = create.rules.iter().filter_map(Rule::constraint);
     create.item.id.0 + 1 + (keys_of(&create.item).len() + constraints.count()) as u64
 }

@@ -632,6 +632,7 @@ pub(crate) fn definition(catalog: &Catalog, table: &Table, rules: &[Rule]) -> St
         };
         parts.push(format!("CONSTRAINT {} {definition}", quote(name)));
     }
+    parts.extend(super::exclusion::definitions(catalog, rules));
     format!("({})", parts.join(", "))
 }
 

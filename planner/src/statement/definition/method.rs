@@ -142,7 +142,11 @@ pub(super) fn operator_class(
     ty: Option<&SqlType>,
 ) -> Result<String, SqlError> {
     let mut classes = CLASSES.iter().filter(|class| class.method == method);
-    let Some(written) = written else {
+    // btree_gist names a class after each type.
+    let is_of_type = |name: &&str| {
+        ty.is_some_and(|ty| is_scalar(ty) && *name == format!("gist_{}_ops", ty.typname()))
+    };
+    let Some(written) = written.filter(|name| !(method == GIST && is_of_type(name))) else {
         return match ty {
             Some(ty) if !classes.any(|class| class.is_default && (class.accepts)(ty)) => {
                 let ty = ty.base_name();

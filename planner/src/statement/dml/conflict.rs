@@ -52,7 +52,11 @@ pub(crate) fn on_conflict(
         let columns = arbiters
             .iter()
             .flat_map(|key| &target.table.keys[*key].columns);
-        note_target_read(planner, &Columns::of(columns.copied()));
+        let computed = exclusions
+            .iter()
+            .flat_map(|index| session.catalog.rules.computed_of(target.item.id, *index));
+        let of_exclusions = computed.flat_map(|computed| computed.input_columns());
+        note_target_read(planner, &Columns::of(columns.copied().chain(of_exclusions)));
     }
     let update = match &on.action {
         OnConflictAction::DoNothing => None,

@@ -3,7 +3,8 @@
 
 use super::{EvalFn, EvalResult, FuncDef};
 use repr::range::{
-    Cut, Extent, extents, intersection, make_multirange, make_range, overlap, union,
+    Cut, Extent, are_adjacent, extents, hull, intersection, make_multirange, make_range, overlap,
+    union,
 };
 use repr::{
     ArrayDim, Date, Datum, Level, Numeric, PgTimestamp, RowArena, SqlError, SqlState, SqlType,
@@ -79,6 +80,21 @@ pub(super) static TABLE: &[FuncDef] = &[
     strict("range_greatest", |_, ty, a, _| {
         Ok(value_of(hull(a[0]).map_or(Cut::Start, Extent::upper), ty))
     }),
+    // For comparisons with the time: exactly the finite times between these two are in a range of times.
+    strict("range_first_time", |_, ty, a, _| {
+        Ok(time_beside(
+            hull(a[0]).map_or(Cut::End, Extent::lower),
+            true,
+            ty,
+        ))
+    }),
+    strict("range_last_time", |_, ty, a, _| {
+        Ok(time_beside(
+            hull(a[0]).map_or(Cut::Start, Extent::upper),
+            false,
+            ty,
+        ))
+    }),
     strict("range_contains_elem", |_, _, a, _| {
         Ok(extents(a[0]).any(|of| of.contains(a[1])).into())
     })
@@ -113,7 +129,7 @@ pub(super) static TABLE: &[FuncDef] = &[
         of_hulls(a, |a, b| a.lower() >= b.lower())
     }),
     strict("range_adjacent", |_, _, a, _| {
-        of_hulls(a, |a, b| a.upper() == b.lower() || b.upper() == a.lower())
+        Ok(are_adjacent(a[0], a[1]).into())
     }),
     strict("range_merge", |_, _, a, arena| {
         Ok(make_range(
@@ -189,10 +205,6 @@ fn flags(text: Datum<'_>) -> Result<(bool, bool), SqlError> {
     }
 }
 
-fn hull(value: Datum<'_>) -> Option<Extent<'_>> {
-    extents(value).reduce(Extent::hull)
-}
-
 /// False if an argument is empty.
 fn of_hulls<'a>(args: &[Datum<'a>], test: fn(Extent<'_>, Extent<'_>) -> bool) -> EvalResult<'a> {
     Ok(hull(args[0])
@@ -251,4 +263,20 @@ fn value_of<'a>(cut: Cut<'a>, ty: &SqlType) -> Datum<'a> {
         _ => [Numeric::NEG_INFINITY, Numeric::NAN].map(Datum::Numeric),
     };
     extremes[usize::from(cut == Cut::End)]
+}
+
+/// The next date or timestamp after a cut, or the last one before it.
+fn time_beside<'a>(cut: Cut<'a>, is_next: bool, ty: &SqlType) -> Datum<'a> {
+    let step: i32 = match cut {
+        Cut::At { is_after, .. } => i32::from(is_after) - i32::from(!is_next),
+        Cut::Start | Cut::End => 0,
+    };
+    let moved =
+        |time: PgTimestamp| PgTimestamp(time.0 + i64::from(step) * i64::from(time.is_finite()));
+    match value_of(cut, ty) {
+        Datum::Date(date) if date.is_finite() => Datum::Date(Date(date.0 + step)),
+        Datum::Timestamp(time) => Datum::Timestamp(moved(time)),
+        Datum::TimestampTz(time) => Datum::TimestampTz(moved(time)),
+        other => other,
+    }
 }

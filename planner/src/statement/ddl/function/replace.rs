@@ -203,7 +203,10 @@ fn check_expressions(
         all.extend(texts(before, on));
     }
     let is_unique = match caller {
-        Caller::Index(id) => index_form(before.rules.of(on.id), id).is_unique,
+        Caller::Index(id) => {
+            index_form(before.rules.of(on.id), id).is_unique
+                || before.exclusion_of(on.id, id).is_some()
+        }
         _ => matches!(caller, Caller::Key { .. }),
     };
     let types = item_desc(on).unwrap_or_default().types;

@@ -325,10 +325,14 @@ fn peek_parameters(parser: &StatementParser<'_>) -> bool {
 
 fn add(parser: &mut StatementParser<'_>) -> Parse<AlterAction> {
     let word = parser.word(0);
+    // A column may have the name `exclude`.
+    let is_exclusion =
+        word.as_deref() == Some("EXCLUDE") && parser.word(1).is_none_or(|next| next == "USING");
     if matches!(
         word.as_deref(),
-        Some("CONSTRAINT" | "PRIMARY" | "UNIQUE" | "FOREIGN" | "CHECK" | "EXCLUDE")
-    ) {
+        Some("CONSTRAINT" | "PRIMARY" | "UNIQUE" | "FOREIGN" | "CHECK")
+    ) || is_exclusion
+    {
         let constraint = parser.sql(|p| p.parse_optional_table_constraint())?;
         let constraint = constraint.ok_or_else(|| parser.unexpected())?;
         return Ok(AlterAction::AddConstraint {
