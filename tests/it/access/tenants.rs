@@ -72,18 +72,18 @@ fn rows_come_and_go_with_a_membership_and_other_tenants_cost_nothing() {
             (
                 "update cards set title = '11' where id = 1",
                 ["11", "11", "1"],
-                [2, 1],
+                [3, 1],
             ),
             (
                 "insert into members values (1, 2)",
                 ["1 11 20", "11 21", "3"],
-                [2, 4],
+                [3, 4],
             ),
-            ("delete from members where usr = 1", ["", "", ""], [2, 7]),
+            ("delete from members where usr = 1", ["", "", ""], [3, 7]),
             (
                 "alter policy member on cards using (id = 2)",
                 ["20", "", "2"],
-                [2, 7],
+                [3, 7],
             ),
         ] {
             all(&sql, &[change]).await;

@@ -57,6 +57,8 @@ fn counts(node: &Node) -> [u64; 3] {
 fn only_a_change_within_the_ranges_of_a_subscriber_makes_it_run() {
     run(async {
         let (none, delta, refresh) = ([0, 0], [1, 0], [0, 1]);
+        // A page that has kept no rows reads them, and adjusts them by a delta.
+        let both = [1, 1];
         let cases = [
             (
                 "select id from cards where team = 3",
@@ -77,8 +79,9 @@ fn only_a_change_within_the_ranges_of_a_subscriber_makes_it_run() {
                 "select id from cards where team = 1 order by rank limit 1",
                 vec![
                     ("update cards set rank = 40 where id = 3", "", none),
-                    ("delete from cards where id = 1", "-1|1 1|2", refresh),
-                    ("update cards set note = 'c' where id = 2", "", refresh),
+                    ("delete from cards where id = 1", "-1|1 1|2", both),
+                    ("update cards set note = 'c' where id = 2", "", both),
+                    ("update cards set note = 'd' where id = 2", "", delta),
                 ],
             ),
             (
@@ -163,7 +166,9 @@ fn a_search_runs_only_for_the_documents_that_have_its_words() {
                 assert_eq!(cursor.changes(&sql).await, expected, "{query}: {change}");
                 let [deltas, refreshes, shared] = counts(&node);
                 let runs = deltas + refreshes - before[0] - before[1];
-                assert_eq!((runs, shared), (u64::from(!expected.is_empty()), 1), "{query}: {change}");
+                // A page reads its old rows for its first change.
+                let reads_page = query.contains("limit") && expected == "1|1";
+                assert_eq!((runs, shared), (u64::from(!expected.is_empty()) + u64::from(reads_page), 1), "{query}: {change}");
             }
             drop(cursor);
             until("the subscription ends", async || counts(&node)[2] == 0).await;
