@@ -24,8 +24,11 @@ pub use resolve::{Candidate, Choice, select};
 pub use window::{is_window_function, plan_window_function};
 
 use crate::hir::HirScalar;
+use crate::query::expr::record;
+use crate::query::inline::result::{fields, is_null, null_if};
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::{Coercer, Typed};
+use crate::types::collation::{Collation, Collations};
 use crate::types::equality::check_equality;
 use crate::types::missing::unsupported_function;
 use plan::scalar::Unmaterializable;
@@ -277,19 +280,42 @@ pub(crate) fn as_padded_array(coercer: &Coercer<'_>, value: Typed) -> Result<Typ
     ))
 }
 
-/// A value in a form that sorts as its type demands.
-pub(crate) fn sort_key(value: Typed) -> Typed {
-    match value
-        .ty
-        .without_padding()
-        .filter(|_| value.ty.has_uneven_padding())
-    {
-        Some(ty) => Typed::new(
-            HirScalar::call("key_canonical", vec![value.expr], ty.clone()),
-            ty,
-        ),
-        None => value,
+/// A value in a form that sorts as its type and its collation demand.
+pub(crate) fn sort_key(collations: Collations<'_>, value: Typed) -> Result<Typed, SqlError> {
+    if let Some(order) = collations.order_of(&value)? {
+        return Ok(order.key(value));
     }
+    if matches!(value.collation, Collation::OfFields(_)) {
+        let fields = fields(&value)?;
+        let keys = fields
+            .iter()
+            .map(|field| sort_key(collations, field.clone()));
+        let keys = keys.collect::<Result<Vec<_>, _>>()?;
+        if keys
+            .iter()
+            .zip(&fields)
+            .any(|(key, field)| key.ty != field.ty)
+        {
+            let key = record(keys)?;
+            return Ok(Typed::new(
+                null_if(is_null(value.expr), key.expr, &key.ty),
+                key.ty,
+            ));
+        }
+    }
+    Ok(
+        match value
+            .ty
+            .without_padding()
+            .filter(|_| value.ty.has_uneven_padding())
+        {
+            Some(ty) => Typed::new(
+                HirScalar::call("key_canonical", vec![value.expr], ty.clone()),
+                ty,
+            ),
+            None => value,
+        },
+    )
 }
 
 /// A value without the padding of `character(n)`, also in its elements and fields.

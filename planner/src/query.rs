@@ -25,6 +25,7 @@ use crate::session::SessionView;
 use crate::statement::stages::check_later_branches;
 use crate::types::cast::CastContext;
 use crate::types::coerce::{Coercer, LiteralRewrite, Typed};
+use crate::types::collation::{Collation, Collations};
 use function::window::Windows;
 use mentions::Mentions;
 use plan::Finishing;
@@ -74,6 +75,8 @@ pub struct QueryContext<'a> {
     keeps_order: Cell<bool>,
     /// The statement takes the first rows of its query, or writes them in their order.
     root_keeps_order: Cell<bool>,
+    /// The collations of the operands so far of the expression that is being planned.
+    operand_collations: RefCell<Vec<Collation>>,
     view_orders: order::view_order::ViewOrders,
     locking: RefCell<select::locking::Locking>,
     pub(crate) inlining: inline::Inlining,
@@ -307,6 +310,7 @@ impl<'a> QueryContext<'a> {
             read_ctes: RefCell::default(),
             keeps_order: Cell::new(false),
             root_keeps_order: Cell::new(false),
+            operand_collations: RefCell::default(),
             view_orders: order::view_order::ViewOrders::default(),
             locking: RefCell::default(),
             inlining: inline::Inlining::default(),
@@ -403,10 +407,15 @@ impl<'a> QueryContext<'a> {
         self.rewritten.as_ref().map_or(vec![], RefCell::take)
     }
 
+    pub fn collations(&self) -> Collations<'_> {
+        Collations::new(self.session.catalog, self.session.database)
+    }
+
     pub fn coercer(&self) -> Coercer<'_> {
         Coercer {
             params: &self.params,
             eval: self.session.eval,
+            collations: self.collations(),
             rewritten: self.rewritten.as_ref(),
             stored: self.stored,
             mentions: self.mentions.as_ref(),
@@ -560,7 +569,7 @@ fn query_body(
             None => {
                 let (hir, scope) = set_expr(qcx, body, env)?;
                 let order_by = order::order_outputs(qcx, order_by, &scope)?;
-                order::sorted_by_outputs(hir, scope, order_by)
+                order::sorted_by_outputs(qcx, hir, scope, order_by)?
             }
         },
     };
@@ -653,8 +662,9 @@ fn values_for(
         );
     }
     let mut types = vec![];
-    let mut coerced = vec![];
+    let (mut coerced, mut collations) = (vec![], vec![]);
     for column in columns {
+        collations.push(qcx.collations().of_all(&column)?.as_column());
         // Only literals without a type stay so: an INSERT gives them its column's type.
         if column.iter().all(Typed::is_unknown) {
             types.push(SqlType::Unknown);
@@ -665,11 +675,15 @@ fn values_for(
         types.push(ty);
         coerced.push(exprs);
     }
-    if coerced.iter().flatten().any(HirScalar::has_table_func) {
-        rows_of_functions(coerced, types)
+    let (hir, mut scope) = if coerced.iter().flatten().any(HirScalar::has_table_func) {
+        rows_of_functions(coerced, types)?
     } else {
-        rows_of(coerced, types, values.rows.len())
+        rows_of(coerced, types, values.rows.len())?
+    };
+    for (column, collation) in scope.columns.iter_mut().zip(collations) {
+        column.collation = collation;
     }
+    Ok((hir, scope))
 }
 
 /// A constant if all values are literals, else a union of single rows.
@@ -722,6 +736,7 @@ pub(crate) fn rows_of(
             origin: None,
             hidden: false,
             is_function_result: false,
+            collation: Default::default(),
         })
         .collect();
     Ok((

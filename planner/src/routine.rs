@@ -237,6 +237,8 @@ pub(crate) enum VariableAccess {
 pub struct TransitionTable {
     pub name: String,
     pub relation: GlobalId,
+    /// The trigger's table.
+    pub of: GlobalId,
     pub desc: RelationDesc,
 }
 

@@ -1,5 +1,8 @@
 //! The columns that a query's expressions can name.
 
+use crate::hir::HirScalar;
+use crate::types::coerce::Typed;
+use crate::types::collation::{Collation, has_collation};
 use crate::types::fields::FieldNames;
 use catalog::is_dropped;
 use plan::mir::ColumnOrder;
@@ -29,12 +32,20 @@ pub struct ScopeColumn {
     pub hidden: bool,
     /// The whole value of a function in FROM: `f` alone means this column.
     pub is_function_result: bool,
+    pub collation: Collation,
 }
 
 /// The column of system tables that no `*` shows.
 pub const TABLEOID: &str = "tableoid";
 
 impl ScopeColumn {
+    /// Gives the column the collation of a column of a table or view.
+    pub fn collate_like(&mut self, relation: GlobalId, column: usize) {
+        if has_collation(&self.ty.ty) {
+            self.collation = Collation::OfColumn(relation, column);
+        }
+    }
+
     fn is_tableoid(&self) -> bool {
         self.hidden && self.name == TABLEOID
     }
@@ -54,6 +65,7 @@ impl ScopeColumn {
             origin: None,
             hidden: true,
             is_function_result: false,
+            collation: Default::default(),
         }
     }
 
@@ -121,6 +133,23 @@ pub enum WholeRow {
 }
 
 impl Scope {
+    /// Gives the columns the collations that those of this table or view have.
+    #[must_use]
+    pub fn collated_like(mut self, relation: GlobalId) -> Scope {
+        for (at, column) in self.columns.iter_mut().enumerate() {
+            column.collate_like(relation, at);
+        }
+        self
+    }
+
+    /// A column as the value of `expr`.
+    pub fn value_of(&self, column: usize, expr: HirScalar) -> Typed {
+        let ScopeColumn { ty, collation, .. } = &self.columns[column];
+        Typed::new(expr, ty.ty.clone())
+            .named(self.names_of(column))
+            .collated(collation.clone())
+    }
+
     /// The columns of a query's result, without the sort keys that follow them.
     pub fn named_columns(&self) -> RelationDesc {
         let named = self.columns.iter().filter(|c| !c.is_nameless());

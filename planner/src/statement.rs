@@ -38,7 +38,8 @@ pub use ddl::temporary::TemporaryPlan;
 pub use ddl::types::upstream::{follow_labels, plan_label_renames, source_of_type};
 pub use ddl::types::{AlterTypePlan, DomainRule, DomainScan, TypePlan, TypeStep, broken_rule};
 pub use definition::stored::{
-    plan_ordered_query, plan_stored_expr, plan_stored_query, stable_query,
+    plan_collation_key, plan_ordered_query, plan_stored_expr, plan_stored_query, stable_query,
+    view_collations,
 };
 pub use dml::locked::{LockWait, LockedKey, LockedRows, LockedTable};
 pub use dml::random_defaults::{RandomDefault, with_random_defaults};
@@ -252,6 +253,7 @@ fn plan_whole(
         Statement::CreateDatabase {
             name,
             template,
+            collation,
             owner,
             if_not_exists,
         } => create_database(
@@ -259,6 +261,7 @@ fn plan_whole(
             name,
             owner.as_ref(),
             template.as_deref(),
+            collation.as_deref(),
             *if_not_exists,
         ),
         Statement::Drop(drop) => plan_drop(scx.session, drop),

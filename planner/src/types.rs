@@ -2,6 +2,7 @@
 
 pub mod cast;
 pub mod coerce;
+pub mod collation;
 pub mod declared;
 pub mod equality;
 pub mod fields;

@@ -66,6 +66,7 @@ const PURE: &[&str] = &[
     "parts",
     "repr",
     "text_search",
+    "collation",
     "plan",
     "batch_executor",
     "catalog",

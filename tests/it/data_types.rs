@@ -1,5 +1,6 @@
 //! Types on the wire, on disk and in views.
 
+mod collations;
 mod inet;
 mod json;
 mod level_2_types;

@@ -498,7 +498,9 @@ fn new_rules(catalog: &Catalog, plan: &AlterPlan) -> Option<Vec<Rule>> {
         let mut columns = old_columns.unwrap_or_default().iter().zip(new_columns);
         columns.any(|(old, new)| old.ty != new.ty)
     };
-    let Some(table) = table.filter(has_other_types) else {
+    // A new collation is among the reasons for a rewrite.
+    let Some(table) = table.filter(|table| has_other_types(table) || !plan.retyped.is_empty())
+    else {
         return plan.rules.clone();
     };
     let mut after = catalog.clone();

@@ -50,25 +50,50 @@ pub fn replan_ops(catalog: &Catalog) -> Vec<CatalogOp> {
         .collect()
 }
 
+/// For each key of a btree, its sort key if a collation orders it. `None` for other methods.
+fn collation_keys(
+    catalog: &Catalog,
+    id: GlobalId,
+    index: &Index,
+) -> Option<Vec<Option<ScalarExpr>>> {
+    let form = planner::statement::definition::declared::index_form(catalog.rules.of(index.on), id);
+    let keys = index.keys.iter().enumerate().map(|(place, key)| {
+        // The operator classes for patterns order by bytes.
+        let has_own_class = form
+            .classes
+            .get(place)
+            .is_some_and(|class| class.ends_with("pattern_ops"));
+        planner::statement::plan_collation_key(catalog, index.on, &key.sql)
+            .ok()
+            .flatten()
+            .filter(|_| !has_own_class)
+    });
+    (form.method == "btree").then(|| keys.collect())
+}
+
 /// `None` if the index has nothing to compute, or the table engine cannot compute it.
 fn plan(catalog: &Catalog, id: GlobalId, index: &Index) -> Option<Vec<ComputedIndex>> {
     let ItemKind::Table(table) = &catalog.item(index.on)?.kind else {
         return None;
     };
     let predicate = predicate_of(catalog.rules.of(index.on), id);
-    let is_plain = predicate.is_none() && index.keys.iter().all(|key| key.column.is_some());
+    let is_plain = catalog.is_plain_index(id, index);
     let exclusion = catalog.exclusion_of(index.on, id);
-    if is_plain && exclusion.is_none() || !catalog.level.has(Feature::SparseTrees) {
+    let collated = collation_keys(catalog, id, index)
+        .filter(|_| exclusion.is_none())
+        .unwrap_or_default();
+    if is_plain && collated.iter().all(Option::is_none) || !catalog.level.has(Feature::SparseTrees)
+    {
         return None;
     }
     // A read of the past may meet NULL in a column that is NOT NULL by now.
     let types = Vec::from_iter(table.columns.iter().map(|of| of.ty.clone().nullable(true)));
-    let plan_expr = |sql: &str| {
-        let mut expr = plan_stored_expr(catalog, index.on, sql).ok()?;
+    let finish = |mut expr: ScalarExpr| {
         scalar_at_level(&mut expr, catalog.level).ok()?;
         simplify(&mut expr, &types);
         (!looks_into_catalog(&expr) && expr.copy_operands()).then_some(expr)
     };
+    let plan_expr = |sql: &str| finish(plan_stored_expr(catalog, index.on, sql).ok()?);
     let filter = match predicate {
         Some(sql) => simplify_predicates(plan_expr(sql)?.into_conjuncts(), &types),
         None => vec![],
@@ -95,7 +120,30 @@ fn plan(catalog: &Catalog, id: GlobalId, index: &Index) -> Option<Vec<ComputedIn
         inverted.map(|place| ComputedIndex::inverted(key[place].clone(), filter.clone(), &types)),
     );
     let ordered = key[..(0..key.len()).find(is_inverted).unwrap_or(key.len())].to_vec();
-    all.extend((!ordered.is_empty()).then(|| ComputedIndex::ordered(ordered, filter, &types)));
+    all.extend(
+        (!ordered.is_empty())
+            .then(|| ComputedIndex::ordered(ordered.clone(), filter.clone(), &types)),
+    );
+    if is_plain {
+        all.clear();
+    }
+    // A query compares the parts before its first term of ORDER BY for equality, and so by their bytes.
+    for first in (0..collated.len()).filter(|place| collated[*place].is_some()) {
+        let parts =
+            ordered
+                .iter()
+                .zip(&collated)
+                .enumerate()
+                .map(|(place, (part, key))| match key {
+                    Some(key) if place >= first => finish(key.clone()),
+                    Some(_) | None => Some(part.clone()),
+                });
+        all.push(ComputedIndex::ordered(
+            parts.collect::<Option<_>>()?,
+            filter.clone(),
+            &types,
+        ));
+    }
     let is_small = repr::codec::encode(0, &all).len() <= ENCODED_BYTES_MAX;
     (is_small && repr::codec::decodes_within(LEVELS_AROUND, &all)).then_some(all)
 }

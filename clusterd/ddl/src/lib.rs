@@ -287,6 +287,20 @@ async fn add_changes(
     Ok(Output::Complete(tag.to_owned()))
 }
 
+fn set_default_collation(database: DatabaseId, name: &str) -> CatalogOp {
+    CatalogOp::SetSettings {
+        of: catalog::settings::SettingsOf {
+            database: Some(database),
+            role: None,
+        },
+        values: [(
+            catalog::collation::DEFAULT_COLLATION_SETTING.to_owned(),
+            name.to_owned(),
+        )]
+        .into(),
+    }
+}
+
 /// Commits operations in the middle of a statement. Returns false if the catalog has changed.
 async fn commit_alone(attempt: &mut Attempt<'_>, ops: Vec<CatalogOp>) -> Result<bool, Failure> {
     attempt.txn.catalog_changes_mut().add_ops(ops);
@@ -390,7 +404,11 @@ fn catalog_ops(
             };
             Ok(vec![CatalogOp::CreateSchema(schema)])
         }
-        DdlPlan::CreateDatabase { name, owner } => {
+        DdlPlan::CreateDatabase {
+            name,
+            owner,
+            collation,
+        } => {
             let owner = *owner;
             let id = DatabaseId(catalog.next_id);
             let public = Schema {
@@ -407,6 +425,11 @@ fn catalog_ops(
                 }),
                 CatalogOp::CreateSchema(public),
             ];
+            ops.extend(
+                collation
+                    .as_deref()
+                    .map(|name| set_default_collation(id, name)),
+            );
             // The first superuser is the default owner, and older nodes know no other.
             if owner != DEFAULT_ROLE && catalog.level.has(Feature::AccessControl) {
                 let on = Subject::Database(id);

@@ -68,7 +68,10 @@ pub(super) fn role_ops(
     ops.extend(owners.filter_map(|(on, owner)| given_to(catalog, on, *owner)));
     if let Some((of, change)) = &plan.setting {
         let mut values = catalog.settings.get(of).cloned().unwrap_or_default();
+        // RESET ALL leaves the collation of a database.
+        let collation = values.remove_entry(catalog::collation::DEFAULT_COLLATION_SETTING);
         change_setting(attempt, &mut values, change)?;
+        values.extend(collation);
         ops.push(CatalogOp::SetSettings { of: *of, values });
     }
     if let Some(LoginChange::Rule(_, Some(rule))) = &plan.login {

@@ -113,7 +113,14 @@ fn creating_ops(
     after
         .databases
         .insert(database.id, Arc::new(database.clone()));
+    let collation = copy
+        .default_collation()
+        .map(|name| crate::set_default_collation(database.id, name));
+    if let Some(CatalogOp::SetSettings { of, values }) = &collation {
+        Arc::make_mut(&mut after.settings).set(*of, values.clone());
+    }
     let mut ops = vec![CatalogOp::CreateDatabase(database)];
+    ops.extend(collation);
     ops.extend((owner != DEFAULT_ROLE).then_some(CatalogOp::SetOwner { on, owner }));
     for schema in copy.schemas() {
         after.schemas.insert(schema.id, Arc::new(schema.clone()));

@@ -9,7 +9,7 @@ mod returning;
 mod upsert;
 pub mod with;
 
-use crate::prepare::block_in_place_if;
+use crate::blocking::block_in_place_if;
 use crate::query::written::WrittenRows;
 use crate::sequence::written_numbers;
 use crate::transaction::claims::WriteKind;

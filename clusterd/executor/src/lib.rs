@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 pub mod advisory;
+pub mod blocking;
 pub mod dml;
 pub mod incomplete;
 pub mod notify;

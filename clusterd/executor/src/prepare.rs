@@ -12,6 +12,7 @@ pub mod named;
 pub mod params;
 pub mod settings;
 
+use crate::blocking::block_in_place_if;
 use crate::transaction::snapshot::{barrier_point, known_point, planning_point};
 use authorize::{AuthorizationPhase, check_cluster};
 use catalog::Catalog;
@@ -610,15 +611,5 @@ fn session_desc(
             Ok(cursors.get(&fetch.name).map(|c| c.desc()))
         }
         _ => Ok(None),
-    }
-}
-
-/// Runs `work`, in `block_in_place` if it may take long, so that other tasks of the thread are not
-/// delayed.
-pub fn block_in_place_if<T>(long: bool, work: impl FnOnce() -> T) -> T {
-    if long {
-        host::block_in_place(work)
-    } else {
-        work()
     }
 }

@@ -3,7 +3,7 @@
 
 mod actions;
 
-use crate::prepare::block_in_place_if;
+use crate::blocking::block_in_place_if;
 use crate::transaction::deferrable_keys::check_statement_keys;
 use crate::transaction::exclusion;
 use crate::transaction::references::{check_deferred, check_owed, check_own_removals};

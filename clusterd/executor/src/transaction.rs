@@ -38,3 +38,4 @@ pub mod speculation;
 pub mod stage;
 pub mod temporary;
 pub mod unapplied;
+mod view_collations;

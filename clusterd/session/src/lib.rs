@@ -49,6 +49,7 @@ use adapter::notification_hub::Inbox;
 use adapter::temp_files::TempSpace;
 pub use attempt::Attempt;
 use catalog::Subject;
+use catalog::collation::DEFAULT_COLLATION_SETTING;
 use catalog::grants::Privileges;
 use catalog::settings::SettingsOf;
 use context::Context;
@@ -214,6 +215,8 @@ impl Session {
         if claims.is_some() {
             settings.set_jwt_limits();
         }
+        let collation = of_database.and_then(|id| catalog.default_collation(id));
+        settings.set_defaults(collation.map(|name| (DEFAULT_COLLATION_SETTING, name)));
         let mut messages = Messages::default();
         // Apply defaults from the most general to the most specific, then the client's start-up
         // parameters. Later values win.
@@ -225,7 +228,7 @@ impl Session {
             .chain(general(of_database, None))
             .chain(&details.settings)
             .chain(general(of_database, Some(role.id)))
-            .filter(|_| is_client)
+            .filter(|(name, _)| is_client && *name != DEFAULT_COLLATION_SETTING)
             .map(|(n, v)| (n, v, true));
         let asked = start.settings.iter().map(|(n, v)| (n, v, false));
         for (name, value, is_of_role) in of_role.chain(asked) {

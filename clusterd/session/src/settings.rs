@@ -488,7 +488,7 @@ static SETTINGS: &[SettingDef] = &[
         "C",
         Kind::ReadOnly,
         false,
-        "Text sorts by bytes."
+        "The collation of the database."
     ),
     setting!(
         "lc_ctype",

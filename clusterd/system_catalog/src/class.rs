@@ -3,15 +3,16 @@
 use super::constraint_views::rule_counts;
 use super::object::{Kind, Object};
 use super::table::{Table, array, attribute_number};
-use super::type_info::{BTREE, HEAP, collation, collation_by_name, index_method};
+use super::type_info::{BTREE, HEAP, collation, index_method};
 use super::{BuiltinCtx, acl, row_type};
+use catalog::collation::collation_of;
 use catalog::item::keys_of;
 use catalog::rules::{Part, Rule};
 use catalog::{Identity, ItemKind, Subject, is_dropped};
 use planner::builtin::types::storage;
 use planner::statement::ddl::index::index_column_names;
 use planner::statement::ddl::ttl::ttl_options;
-use planner::statement::definition::declared::{collation_of, index_form, parameters_of};
+use planner::statement::definition::declared::{index_form, parameters_of};
 use planner::statement::definition::shown::shown_expr;
 use planner::statement::definition::stored::origins_of_query;
 use repr::{ColumnOrigin, Datum, GlobalId, RowArena, SqlType};
@@ -167,7 +168,7 @@ pub(super) fn pg_attribute(ctx: &BuiltinCtx<'_>, table: &mut Table) {
                 Kind::Item(item) => collation_of(ctx.catalog.rules.of(item.id), i),
                 Kind::Builtin(_) | Kind::Key(..) | Kind::Composite(..) => None,
             };
-            let declared = declared.and_then(collation_by_name);
+            let declared = declared.and_then(crate::collation::oid_of);
             let collation = declared.unwrap_or_else(|| collation(&column.ty));
             let storage = storage(&column.ty);
             let dims = i32::from(column.ty.category() == 'A');

@@ -44,6 +44,9 @@ pub(super) fn pg_database(ctx: &BuiltinCtx<'_>, table: &mut Table) {
         let arena = RowArena::new();
         let on = Subject::Database(database.id);
         let owner = ctx.catalog.owner_of(&on);
+        let collation = ctx.catalog.default_collation(database.id);
+        let icu_locale = collation.and_then(crate::collation::icu_locale);
+        let libc_locale = Datum::String(collation.filter(|_| icu_locale.is_none()).unwrap_or("C"));
         table.add(&[
             ("datacl", acl::acl(ctx.catalog, &on, &arena)),
             ("oid", Datum::Oid(database_oid(database.id))),
@@ -53,7 +56,11 @@ pub(super) fn pg_database(ctx: &BuiltinCtx<'_>, table: &mut Table) {
                 Datum::Oid(owner.map_or(SYSTEM_OWNER, |role| oid(role.0))),
             ),
             ("encoding", Datum::Int32(UTF8)),
-            ("datlocprovider", Datum::String("c")),
+            (
+                "datlocprovider",
+                Datum::String(icu_locale.map_or("c", |_| "i")),
+            ),
+            ("daticulocale", icu_locale.into()),
             (
                 "datistemplate",
                 Datum::Bool(ctx.catalog.logins.templates.contains(&database.id)),
@@ -64,8 +71,8 @@ pub(super) fn pg_database(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             ),
             ("datconnlimit", Datum::Int32(-1)),
             ("dattablespace", Datum::Oid(DEFAULT_TABLESPACE)),
-            ("datcollate", Datum::String("C")),
-            ("datctype", Datum::String("C")),
+            ("datcollate", libc_locale),
+            ("datctype", libc_locale),
         ]);
     }
 }

@@ -5,7 +5,7 @@ mod privilege;
 
 use super::comment::descriptions;
 use super::object::{IndexInfo, Kind, Object, oid};
-use super::type_info::{COLLATIONS, all_types};
+use super::type_info::all_types;
 use super::{BuiltinCtx, acl, operator, proc, row_type, sql_text, user_type};
 use catalog::item::keys_of;
 use catalog::{Catalog, ItemKind, Schema};
@@ -364,8 +364,7 @@ impl CatalogFns for CatalogFunctions {
             RegKind::Dictionary => dictionary_named(name).map(Dictionary::oid),
             RegKind::Collation => {
                 let wanted = unqualified(name)?;
-                let found = COLLATIONS.iter().find(|(_, n)| **n == wanted);
-                found.map(|(id, _)| *id).ok_or_else(|| {
+                crate::collation::oid_of(&wanted).ok_or_else(|| {
                     SqlError::new(
                         SqlState::UNDEFINED_OBJECT,
                         format!("collation \"{wanted}\" for encoding \"UTF8\" does not exist"),
@@ -402,7 +401,7 @@ impl CatalogFns for CatalogFunctions {
             }
             RegKind::Proc => {
                 let function = proc::by_oid(id)?;
-                let unique = planner::builtin::functions::by_name(function.name).count() == 1;
+                let unique = function_named(function.name).is_ok_and(|oid| oid == function.oid);
                 Some(if unique {
                     quote(function.name)
                 } else {
@@ -421,10 +420,9 @@ impl CatalogFns for CatalogFunctions {
             RegKind::Oper | RegKind::Operator => None,
             RegKind::Configuration => Some(Configuration::by_oid(id).ok()?.name().to_owned()),
             RegKind::Dictionary => Dictionary::by_oid(id).map(Dictionary::name),
-            RegKind::Collation => COLLATIONS
-                .iter()
-                .find(|(c, _)| *c == id)
-                .map(|(_, name)| quote(name)),
+            RegKind::Collation => crate::collation::listed(self.ctx().catalog)
+                .find(|(oid, _)| *oid == id)
+                .map(|(_, name)| quote(&name)),
         }
     }
 
@@ -450,7 +448,9 @@ impl CatalogFns for CatalogFunctions {
                 None => proc::by_oid(id).map(|_| true),
             },
             Visible::Operator => operator::is_operator(id).then_some(true),
-            Visible::Collation => COLLATIONS.iter().any(|(c, _)| *c == id).then_some(true),
+            Visible::Collation => crate::collation::listed(self.ctx().catalog)
+                .any(|(oid, _)| oid == id)
+                .then_some(true),
         }
     }
 
@@ -613,7 +613,14 @@ fn type_syntax(text: &str) -> Result<sql::DataType, SqlError> {
 
 fn function_named(text: &str) -> Result<u32, SqlError> {
     let name = unqualified(text)?;
-    let mut found = planner::builtin::functions::by_name(&name);
+    let mut found = Vec::from_iter(planner::builtin::functions::by_name(&name));
+    // Releases without ranges read `lower` and `upper` as the functions of text.
+    let is_of_text =
+        |function: &&planner::builtin::functions::Function| function.args == [SqlType::Text];
+    if matches!(&*name, "lower" | "upper") {
+        found.retain(is_of_text);
+    }
+    let mut found = found.into_iter();
     match (found.next(), found.next()) {
         (Some(function), None) => Ok(function.oid),
         (None, _) => Err(SqlError::new(

@@ -14,6 +14,7 @@
 pub mod acl;
 mod class;
 mod class_view;
+mod collation;
 mod comment;
 mod constraint;
 mod constraint_views;
@@ -185,7 +186,7 @@ fn pg_catalog(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) {
         "pg_operator" => operator::pg_operator(table),
         "pg_cast" => operator::pg_cast(table),
         "pg_range" if ctx.catalog.level.has(repr::Feature::Ranges) => type_info::pg_range(table),
-        "pg_collation" => type_info::pg_collation(table),
+        "pg_collation" => collation::pg_collation(ctx, table),
         "pg_am" => type_info::pg_am(table),
         name if name.starts_with("pg_ts_") && ctx.catalog.level.has(repr::Feature::TextSearch) => {
             text_search::fill(name, table)

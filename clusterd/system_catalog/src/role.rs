@@ -60,6 +60,11 @@ pub(super) fn pg_db_role_setting(ctx: &BuiltinCtx<'_>, table: &mut Table) {
         ]);
     }
     for (of, values) in ctx.catalog.settings.iter() {
+        let mut values = values.clone();
+        values.remove(catalog::collation::DEFAULT_COLLATION_SETTING);
+        if values.is_empty() {
+            continue;
+        }
         let arena = RowArena::new();
         table.add(&[
             (
@@ -67,7 +72,7 @@ pub(super) fn pg_db_role_setting(ctx: &BuiltinCtx<'_>, table: &mut Table) {
                 Datum::Oid(of.database.map_or(0, database_oid)),
             ),
             ("setrole", Datum::Oid(of.role.map_or(0, |role| oid(role.0)))),
-            ("setconfig", settings(values, &arena)),
+            ("setconfig", settings(&values, &arena)),
         ]);
     }
 }

@@ -1,4 +1,4 @@
-//! Types and what PostgreSQL keeps beside them: pg_type, pg_opclass, pg_collation, pg_am,
+//! Types and what PostgreSQL keeps beside them: pg_type, pg_opclass, pg_range, pg_am,
 //! pg_language.
 
 use super::object::SYSTEM_OWNER;
@@ -31,21 +31,7 @@ pub(super) fn index_method(name: &str) -> u32 {
     found.map_or(BTREE, |(oid, _)| *oid)
 }
 
-/// The collations `default` and `C`; both sort by bytes here.
-const DEFAULT_COLLATION: u32 = 100;
-pub(super) const COLLATIONS: &[(u32, &str)] = &[
-    (DEFAULT_COLLATION, "default"),
-    (C_COLLATION, "C"),
-    (951, "POSIX"),
-    (12_340, "ucs_basic"),
-    (12_341, "C.utf8"),
-];
-
-/// The OID of a collation that a column was declared with.
-pub(super) fn collation_by_name(name: &str) -> Option<u32> {
-    let found = COLLATIONS.iter().find(|(_, known)| *known == name);
-    found.map(|(oid, _)| *oid)
-}
+pub(super) const DEFAULT_COLLATION: u32 = 100;
 const C_COLLATION: u32 = 950;
 
 /// `attcollation` of a column of this type.
@@ -274,43 +260,6 @@ pub(super) fn pg_opfamily(table: &mut Table) {
                 Datum::Oid(schema_oid(PG_CATALOG).unwrap_or(0)),
             ),
             ("opfowner", Datum::Oid(SYSTEM_OWNER)),
-        ]);
-    }
-}
-
-pub(super) fn pg_collation(table: &mut Table) {
-    for (oid, name) in COLLATIONS {
-        let default = *oid == DEFAULT_COLLATION;
-        table.add(&[
-            ("oid", Datum::Oid(*oid)),
-            ("collname", Datum::String(name)),
-            (
-                "collnamespace",
-                Datum::Oid(schema_oid(PG_CATALOG).unwrap_or(0)),
-            ),
-            ("collowner", Datum::Oid(SYSTEM_OWNER)),
-            (
-                "collprovider",
-                Datum::String(if default { "d" } else { "c" }),
-            ),
-            ("collisdeterministic", Datum::TRUE),
-            ("collencoding", Datum::Int32(-1)),
-            (
-                "collcollate",
-                if default {
-                    Datum::Null
-                } else {
-                    Datum::String(name)
-                },
-            ),
-            (
-                "collctype",
-                if default {
-                    Datum::Null
-                } else {
-                    Datum::String(name)
-                },
-            ),
         ]);
     }
 }

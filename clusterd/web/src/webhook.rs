@@ -14,7 +14,7 @@ use axum::response::{IntoResponse, Response};
 use catalog::session::Session;
 use catalog::webhook::Check;
 use catalog::{Catalog, Item, Origin};
-use executor::prepare::block_in_place_if;
+use executor::blocking::block_in_place_if;
 use futures::StreamExt;
 use host::metrics::{IntCounterVec, counter_vec};
 use node::env::Env;

@@ -15,6 +15,7 @@
 
 pub mod access;
 mod cluster;
+pub mod collation;
 pub mod comment;
 pub mod exclusion;
 pub mod external;

@@ -20,6 +20,7 @@ pub enum Library {
     TimeZones,
     Unicode,
     Stemmers,
+    Collations,
 }
 
 impl Library {
@@ -34,6 +35,7 @@ impl Library {
             Library::Math => &MATH,
             Library::TimeZones => &ZONES,
             Library::Unicode => &UNICODE,
+            Library::Collations => collation::LIBRARY_VERSION,
             Library::Stemmers => text_search::LIBRARY_VERSIONS,
         }
     }
@@ -87,6 +89,11 @@ impl UsedLibraries {
                     .extend(func.uses_unicode_tables().then_some(Library::Unicode));
                 self.0
                     .extend(func.stems_words().then_some(Library::Stemmers));
+                self.0.extend(
+                    func.name()
+                        .starts_with("collation_")
+                        .then_some(Library::Collations),
+                );
             }
         });
     }

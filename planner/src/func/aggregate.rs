@@ -148,12 +148,22 @@ pub fn plan_aggregate(
                 }
                 other => other.clone(),
             };
-            let func = match name.as_str() {
-                "min" => AggregateFunc::Min(ty.clone()),
-                _ => AggregateFunc::Max(ty.clone()),
+            let extreme = |value: Typed| {
+                let func = match name.as_str() {
+                    "min" => AggregateFunc::Min(value.ty.clone()),
+                    _ => AggregateFunc::Max(value.ty.clone()),
+                };
+                aggregate(func, value.expr, value.ty)
             };
-            let expr = coercer.coerce(arg, &ty, CastContext::Implicit)?;
-            Ok(aggregate(func, expr, ty))
+            let order = coercer.collations.order_of(&arg)?;
+            let value = Typed::new(coercer.coerce(arg, &ty, CastContext::Implicit)?, ty.clone());
+            Ok(match order {
+                Some(order) => crate::types::collation::TextOrder::value_of(
+                    extreme(order.pair(value)).expr,
+                    ty,
+                ),
+                None => extreme(value),
+            })
         }
         _ if super::range::is_aggregate(&name) => {
             let (func, ty) = super::range::final_function(&name, &arg.ty).ok_or_else(missing)?;
@@ -417,7 +427,9 @@ mod tests {
     fn count_star_counts_true() {
         let params = std::cell::RefCell::new(crate::ParamTypes::default());
         let eval = plan::scalar::EvalCtx::default();
+        let catalog = catalog::Catalog::default();
         let coercer = Coercer {
+            collations: crate::types::collation::Collations::new(&catalog, ""),
             params: &params,
             eval: &eval,
             rewritten: None,

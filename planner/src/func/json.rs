@@ -85,6 +85,7 @@ pub fn key(coercer: &Coercer<'_>, value: Typed) -> Result<HirScalar, SqlError> {
 /// A value that can become JSON, and its shape.
 pub fn with_shape(coercer: &Coercer<'_>, value: Typed) -> Result<(Typed, HirScalar), SqlError> {
     let Typed {
+        collation: _,
         mut expr,
         mut ty,
         names,

@@ -278,6 +278,10 @@ pub fn binary(
         Some(fields) => fields.iter().all(is_string),
         None => is_string(ty),
     };
+    let collation = coercer
+        .collations
+        .of_all([&left, &right])
+        .map_err(|error| error.at(position))?;
     let result = match op {
         "=" => comparison(coercer, "eq", op, left, right, position),
         "<>" | "!=" => comparison(coercer, "ne", "<>", left, right, position),
@@ -285,8 +289,10 @@ pub fn binary(
         "<=" => comparison(coercer, "le", op, left, right, position),
         ">" => comparison(coercer, "gt", op, left, right, position),
         ">=" => comparison(coercer, "ge", op, left, right, position),
-        // The pattern operators compare bytes, as the plain operators do here.
+        // The pattern operators compare bytes.
         "~<~" | "~<=~" | "~>~" | "~>=~" if [&left.ty, &right.ty].into_iter().all(is_textual) => {
+            let [left, right] = [left, right]
+                .map(|side| side.collated(crate::types::collation::Collation::explicit("C")));
             binary(coercer, op.trim_matches('~'), left, right, position)
         }
         "+" | "-" | "*" | "/" | "%" => arithmetic(coercer, op, left, right, position),
@@ -299,7 +305,7 @@ pub fn binary(
             position,
         ),
     };
-    result.map(|t| t.at(position))
+    result.map(|t| t.collated(collation).at(position))
 }
 
 /// `op right`.
@@ -412,6 +418,21 @@ fn comparison(
                 _ => no_operator(op, &left.ty, &right.ty, position),
             },
         )?;
+    }
+    if !matches!(func, "eq" | "ne") {
+        let order = coercer
+            .collations
+            .order(&coercer.collations.of_all([&left, &right])?, &ty);
+        if let Some(order) = order.map_err(|error| error.at(position))? {
+            let key = |side| {
+                Ok::<_, SqlError>(
+                    order
+                        .key(Typed::new(operand(coercer, side, &ty)?, ty.clone()))
+                        .expr,
+                )
+            };
+            return exact(func, vec![key(left)?, key(right)?], SqlType::Bool);
+        }
     }
     let (left, right) = (narrow(left, &right), narrow(right, &left_type(&ty)));
     let ty = match (left.ty.same_base(&right.ty), left.is_unknown()) {

@@ -359,7 +359,9 @@ fn give_setting(expr: &mut HirScalar) {
 fn no_function_panics() {
     let params = RefCell::new(ParamTypes::default());
     let eval = EvalCtx::default();
+    let catalog = catalog::Catalog::default();
     let coercer = Coercer {
+        collations: crate::types::collation::Collations::new(&catalog, ""),
         params: &params,
         eval: &eval,
         rewritten: None,
@@ -414,7 +416,9 @@ fn no_function_panics() {
 fn no_cast_panics() {
     let params = RefCell::new(ParamTypes::default());
     let eval = EvalCtx::default();
+    let catalog = catalog::Catalog::default();
     let coercer = Coercer {
+        collations: crate::types::collation::Collations::new(&catalog, ""),
         params: &params,
         eval: &eval,
         rewritten: None,

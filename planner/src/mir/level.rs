@@ -327,7 +327,8 @@ mod tests {
                     "trigram_",
                     "range_",
                     "_by_range",
-                    "collat",
+                    "collation_key",
+                    "collation_pair",
                 ]
                 .iter();
                 let is_search = name.starts_with("ts_") && *name != "ts_object_is_visible";

@@ -53,6 +53,8 @@ pub enum DdlPlan {
     },
     CreateDatabase {
         name: String,
+        /// `None`: it orders text by bytes.
+        collation: Option<String>,
         owner: RoleId,
     },
     CreateCluster(CreateClusterPlan),

@@ -27,9 +27,11 @@ use crate::query::select::project_set::refuse_table_functions;
 use crate::query::select::qualify::output_value;
 use crate::routine::{ValueType, convert};
 use crate::scope::{WholeRow, ambiguous_column};
-use crate::statement::definition::declared::known_collation;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
+use crate::types::collation::{
+    Collation, DEFAULT, has_collation, is_by_bytes, known_collation, not_collatable,
+};
 use crate::types::declared::cast_target;
 use crate::types::fields::FieldNames;
 use array::subscripted;
@@ -54,7 +56,39 @@ pub(super) fn plan_expr(
     ctx: &Ctx<'_>,
     expr: &Expr,
 ) -> Result<Typed, SqlError> {
-    qcx.nested(|| expr_unguarded(qcx, ctx, expr))
+    let (value, of_operands) =
+        with_operands_apart(qcx, || qcx.nested(|| expr_unguarded(qcx, ctx, expr)));
+    let mut value = value?;
+    if has_collation(&value.ty) {
+        if value.collation == Collation::Default {
+            let merged = of_operands.iter().try_fold(Collation::Default, |all, one| {
+                qcx.collations().merge(&all, one)
+            });
+            value.collation = merged.map_err(|error| error.at(value.position))?;
+        }
+        qcx.operand_collations
+            .borrow_mut()
+            .push(value.collation.clone());
+    }
+    Ok(value)
+}
+
+/// Plans expressions that are no operands of the one around them. Returns their collations, too.
+pub(super) fn with_operands_apart<T>(
+    qcx: &QueryContext<'_>,
+    plan: impl FnOnce() -> T,
+) -> (T, Vec<Collation>) {
+    let outer = qcx.operand_collations.take();
+    (plan(), qcx.operand_collations.replace(outer))
+}
+
+/// Plans an expression that gives no collation to the one around it, such as the ORDER BY of an aggregate.
+pub(super) fn plan_apart(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    expr: &Expr,
+) -> Result<Typed, SqlError> {
+    with_operands_apart(qcx, || plan_expr(qcx, ctx, expr)).0
 }
 
 fn expr_unguarded(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, expr: &Expr) -> Result<Typed, SqlError> {
@@ -212,9 +246,8 @@ fn identifier(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, ident: &Ident) -> Result<Ty
 
 pub(super) fn plan_column(ctx: &Ctx<'_>, level: usize, index: usize, at: usize) -> Typed {
     ctx.seen.borrow_mut().entry(index).or_insert(at);
-    let ty = ctx.scope.columns[index].ty.ty.clone();
-    Typed::new(HirScalar::Column(ColumnRef { level, index }), ty)
-        .named(ctx.scope.names_of(index))
+    ctx.scope
+        .value_of(index, HirScalar::Column(ColumnRef { level, index }))
         .at(at)
 }
 
@@ -240,7 +273,10 @@ fn whole_row(ctx: &Ctx<'_>, level: usize, columns: &[usize], at: usize) -> Resul
         then: Box::new(HirScalar::null(row.ty.clone())),
         els: Box::new(row.expr),
     };
-    Ok(Typed::new(expr, row.ty).named(names).at(at))
+    Ok(Typed::new(expr, row.ty)
+        .named(names)
+        .collated(row.collation)
+        .at(at))
 }
 
 /// The row of a FROM item, written as `name.*`.
@@ -526,7 +562,7 @@ fn case(
     conditions: &[CaseWhen],
     else_result: Option<&Expr>,
 ) -> Result<Typed, SqlError> {
-    let operand = operand.map(|o| plan_expr(qcx, ctx, o)).transpose()?;
+    let operand = operand.map(|o| plan_apart(qcx, ctx, o)).transpose()?;
     // An operand without a type is text in every comparison.
     let operand = operand.map(|o| qcx.coercer().concrete(o)).transpose()?;
     let mut operands = Operands::default();
@@ -540,7 +576,7 @@ fn case(
         tests.push(match &operand {
             None => boolean(qcx, ctx, condition, "CASE/WHEN")?,
             Some(operand) => {
-                let value = plan_expr(qcx, ctx, condition)?;
+                let value = plan_apart(qcx, ctx, condition)?;
                 func::binary(&qcx.coercer(), "=", operand.clone(), value, 0)
                     .map_err(|e| e.at(position(condition.span())))?
                     .expr
@@ -698,11 +734,14 @@ fn collate(
     expr: &Expr,
     collation: &syntax::ast::sql::ObjectName,
 ) -> Result<Typed, SqlError> {
-    // All of them compare by bytes here.
-    match known_collation(collation) {
-        Ok(_) => plan_expr(qcx, ctx, expr),
-        Err(error) => Err(error.without_position().at(position_after(expr))),
+    let name = known_collation(qcx.session.catalog, collation);
+    let name = name.map_err(|error| error.without_position().at(position_after(expr)))?;
+    let value = plan_expr(qcx, ctx, expr)?;
+    // Releases that knew only the orders by bytes accepted them for any type.
+    if !has_collation(&value.ty) && !is_by_bytes(&name) && name != DEFAULT {
+        return Err(not_collatable(&value.ty).at(position_after(expr)));
     }
+    Ok(value.collated(Collation::explicit(&name)))
 }
 
 /// The expression without parentheses around it.
@@ -721,9 +760,12 @@ pub(crate) fn not(expr: HirScalar) -> HirScalar {
 pub(crate) fn record(fields: Vec<Typed>) -> Result<Typed, SqlError> {
     let types: Vec<SqlType> = fields.iter().map(|f| f.ty.clone()).collect();
     let names = FieldNames::of_row(fields.iter().map(|f| f.names.clone()));
+    let collation = Collation::of_record(&fields);
     let args = fields.into_iter().map(|f| f.expr).collect();
     let ty = SqlType::Record(types);
-    Ok(Typed::new(cast::call("make_record", args, ty.clone())?, ty).named(names))
+    Ok(Typed::new(cast::call("make_record", args, ty.clone())?, ty)
+        .named(names)
+        .collated(collation))
 }
 
 /// Whether the sides of a comparison are written as rows.

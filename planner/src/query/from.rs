@@ -317,11 +317,16 @@ fn merge_columns(
             scope
                 .determined
                 .extend(source.map(|c| (vec![c], vec![cast])));
-            scalars.push((value, name.clone(), ty));
+            let [left, right] = [l, r].map(|side| &scope.columns[side].collation);
+            let collation = match source {
+                Some(side) => scope.columns[side].collation.clone(),
+                None => qcx.collations().merge(left, right)?,
+            };
+            scalars.push((value, name.clone(), ty, collation));
         }
     }
     let mut exprs = vec![];
-    for (expr, name, ty) in scalars {
+    for (expr, name, ty, collation) in scalars {
         exprs.push(expr);
         scope.columns.push(ScopeColumn {
             relation: None,
@@ -331,6 +336,7 @@ fn merge_columns(
             origin: None,
             hidden: false,
             is_function_result: false,
+            collation,
         });
     }
     let total = arity + exprs.len();
@@ -626,7 +632,7 @@ pub fn stored_hir(relation: &Relation<'_>, schema: &str) -> Result<(Hir, Scope),
         )
         .with_detail("This operation is not supported for indexes.")
     })?;
-    let mut scope = desc_scope(&desc, Some(schema), relation.name());
+    let mut scope = desc_scope(&desc, Some(schema), relation.name()).collated_like(relation.id());
     for (column, number) in scope.columns.iter_mut().zip(1..) {
         column.origin = Some(ColumnOrigin {
             relation: relation.id(),
@@ -670,6 +676,7 @@ fn with_tableoid((hir, mut scope): (Hir, Scope), id: GlobalId) -> (Hir, Scope) {
         origin: None,
         hidden: true,
         is_function_result: false,
+        collation: Default::default(),
     });
     let oid = HirScalar::literal(Datum::Oid(oid), SqlType::Oid);
     (hir.map(vec![oid]), scope)
@@ -691,6 +698,7 @@ pub fn desc_scope(desc: &RelationDesc, schema: Option<&str>, name: &str) -> Scop
             origin: None,
             hidden: is_dropped(name),
             is_function_result: false,
+            collation: Default::default(),
         })
         .collect();
     Scope {
@@ -761,6 +769,7 @@ fn witnessed(hir: Hir, mut scope: Scope) -> (Hir, Scope) {
                 origin: None,
                 hidden: true,
                 is_function_result: false,
+                collation: Default::default(),
             });
             scope.columns.len() - 1
         });
@@ -834,5 +843,17 @@ fn transition_table(qcx: &QueryContext<'_>, name: &Name) -> Option<(Hir, Scope)>
         types: table.desc.types.clone(),
         keys: vec![],
     };
-    Some((rows, desc_scope(&table.desc, None, &table.name)))
+    let mut scope = desc_scope(&table.desc, None, &table.name);
+    let stored = qcx
+        .session
+        .catalog
+        .item(table.of)
+        .and_then(|item| item.columns())
+        .unwrap_or_default();
+    for column in &mut scope.columns {
+        if let Some(at) = stored.iter().position(|of| of.name == column.name) {
+            column.collate_like(table.of, at);
+        }
+    }
+    Some((rows, scope))
 }

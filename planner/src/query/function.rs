@@ -519,7 +519,7 @@ fn aggregate_order(
 ) -> Result<Vec<(Typed, ColumnOrder)>, SqlError> {
     let mut keys = vec![];
     for term in order_by {
-        let key = plan_expr(qcx, ctx, &term.expr)?;
+        let key = super::expr::plan_apart(qcx, ctx, &term.expr)?;
         if distinct && !args.iter().any(|arg| arg.expr == key.expr) {
             let message =
                 "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
@@ -530,10 +530,10 @@ fn aggregate_order(
         let key = qcx.coercer().concrete(key)?;
         check_order(&key.ty, position(term.expr.span()))?;
         keys.push((
-            if distinct {
+            if distinct && qcx.collations().order_of(&key)?.is_none() {
                 key
             } else {
-                crate::func::sort_key(key)
+                crate::func::sort_key(qcx.collations(), key)?
             },
             order,
         ));

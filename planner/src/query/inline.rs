@@ -31,6 +31,7 @@ use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::routine::{Signature, ValueType};
 use crate::scope::{Scope, ScopeColumn, ascending};
 use crate::types::coerce::Typed;
+use crate::types::collation::Collation;
 use catalog::functions::{TypeRef, UserFunction};
 use overload::Call;
 use plan::mir::ColumnOrder;
@@ -195,6 +196,8 @@ fn scalar(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, call: &Call) -> Result<Typed, S
     Ok(Typed {
         expr,
         position: 0,
+        // The value has the collation of the arguments, whatever the body reads.
+        collation: Collation::Default,
         ..typed
     })
 }
@@ -243,8 +246,7 @@ pub(crate) fn as_records(
     let arity = planned.arity;
     let (hir, scope) = as_source(concrete_outputs(qcx, planned)?)?;
     let type_of = |at: usize| scope.columns[at].ty.ty.clone();
-    let values = (0..arity)
-        .map(|at| Typed::new(HirScalar::column(at), type_of(at)).named(scope.names_of(at)));
+    let values = (0..arity).map(|at| scope.value_of(at, HirScalar::column(at)));
     let values = Vec::from_iter(values);
     let names = scope.columns.iter().map(|column| column.name.clone());
     let ty = ValueType::record(names.zip(values.iter().map(ValueType::of_value)));

@@ -66,23 +66,47 @@ pub(super) fn merged(query: &Query) -> Option<Query> {
 
 /// Sorts a relation by its own columns. Columns with uneven padding get a hidden key without it.
 pub(super) fn sorted_by_outputs(
-    mut hir: Hir,
+    qcx: &QueryContext<'_>,
+    hir: Hir,
     mut scope: Scope,
     mut order_by: Vec<ColumnOrder>,
-) -> super::PlannedQuery {
+) -> Result<super::PlannedQuery, SqlError> {
     let arity = scope.columns.len();
-    for order in &mut order_by {
-        let ty = scope.columns[order.column].ty.clone();
-        if ty.ty.has_uneven_padding() {
-            let key = crate::func::sort_key(Typed::new(HirScalar::column(order.column), ty.ty));
+    let collations = Vec::from_iter(
+        order_by
+            .iter()
+            .map(|order| scope.columns[order.column].collation.clone()),
+    );
+    let hir = with_sort_keys(qcx, hir, &mut scope, &mut order_by, collations)?;
+    Ok(super::PlannedQuery::sorted(hir, scope, arity, order_by))
+}
+
+/// Adds a column for each term of an order whose values do not sort as they are, and lets the term name that.
+pub(super) fn with_sort_keys(
+    qcx: &QueryContext<'_>,
+    mut hir: Hir,
+    scope: &mut Scope,
+    order_by: &mut [ColumnOrder],
+    collations: Vec<crate::types::collation::Collation>,
+) -> Result<Hir, SqlError> {
+    for (order, collation) in order_by.iter_mut().zip(collations) {
+        let (column, ty) = (
+            HirScalar::column(order.column),
+            scope.columns[order.column].ty.clone(),
+        );
+        let key = crate::func::sort_key(
+            qcx.collations(),
+            Typed::new(column.clone(), ty.ty).collated(collation),
+        )?;
+        if key.expr != column {
             order.column = scope.columns.len();
             scope
                 .columns
-                .push(ScopeColumn::nameless(key.ty.nullable(true)));
+                .push(ScopeColumn::nameless(key.ty.nullable(ty.nullable)));
             hir = hir.map(vec![key.expr]);
         }
     }
-    super::PlannedQuery::sorted(hir, scope, arity, order_by)
+    Ok(hir)
 }
 
 /// LIMIT and OFFSET as they are written; `None` for forms that PostgreSQL does not have.

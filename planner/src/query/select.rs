@@ -353,6 +353,11 @@ fn finish_select(
     let columns_shown = typed.iter().map(|t| &t.expr);
     let columns_shown = columns_shown.filter(|e| matches!(e, HirScalar::Column(_)));
     let shown: Vec<HirScalar> = columns_shown.cloned().collect();
+    let collation_of = |term: &Term| match term {
+        Term::Output(i) => typed[*i].collation.clone(),
+        Term::Expr(t) => t.collation.clone(),
+    };
+    let collations = Vec::from_iter(order_terms.iter().map(collation_of));
     let mut exprs: Vec<Typed> = typed;
     let mut place = |term: Term| -> Result<usize, SqlError> {
         match term {
@@ -406,11 +411,8 @@ fn finish_select(
     for column in distinct {
         check_equality(&exprs[column].ty, exprs[column].position)?;
     }
-    for key in &mut order {
-        if !on.contains(&key.column) && exprs[key.column].ty.has_uneven_padding() {
-            exprs.push(crate::func::sort_key(exprs[key.column].clone()));
-            key.column = exprs.len() - 1;
-        }
+    if matches!(select.distinct, Some(Distinct::On(_))) {
+        check_distinct_on(&on, &order)?;
     }
     // Columns alone need no Map.
     let types = type_resolver(&columns, env);
@@ -433,6 +435,7 @@ fn finish_select(
             origin: None,
             hidden: false,
             is_function_result: false,
+            collation: t.collation.as_column(),
         });
         match t.expr {
             HirScalar::Column(ColumnRef { level: 0, index }) => outputs.push(index),
@@ -443,11 +446,13 @@ fn finish_select(
         }
     }
     let mut hir = hir.map(scalars).project(outputs);
+    if is_distinct {
+        hir = hir.distinct();
+    }
+    hir = super::order::with_sort_keys(qcx, hir, &mut out_scope, &mut order, collations)?;
     match &select.distinct {
-        None | Some(Distinct::All) => {}
-        Some(Distinct::Distinct) => hir = hir.distinct(),
+        None | Some(Distinct::All | Distinct::Distinct) => {}
         Some(Distinct::On(_)) => {
-            check_distinct_on(&on, &order)?;
             let order_key = [order.as_slice(), &inherited].concat();
             // The groups are shown in the order of their columns.
             if !inherited.is_empty() {
@@ -613,8 +618,7 @@ fn add_columns(
         let column = &ctx.scope.columns[index];
         ctx.seen.borrow_mut().entry(index).or_insert(at);
         names.push((None, column.name.clone()));
-        let value = Typed::new(HirScalar::column(index), column.ty.ty.clone());
-        typed.push(value.named(ctx.scope.names_of(index)).at(at));
+        typed.push(ctx.scope.value_of(index, HirScalar::column(index)).at(at));
     }
 }
 

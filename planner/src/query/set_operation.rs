@@ -88,6 +88,9 @@ pub(super) fn set_operation(
         if column.scale != other.scale {
             column.scale = None;
         }
+        column.collation = qcx
+            .collations()
+            .merge(&column.collation, &other.collation)?;
     }
     scope.determined.clear();
     scope.field_names.clear();

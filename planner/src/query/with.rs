@@ -81,6 +81,11 @@ impl StatementCtes {
         let origins = desc.into_iter().flat_map(|desc| &desc.origins);
         for (column, origin) in scope.columns.iter_mut().zip(origins) {
             column.origin = *origin;
+            if let Some(origin) = origin
+                && let Ok(at) = usize::try_from(origin.number - 1)
+            {
+                column.collate_like(origin.relation, at);
+            }
         }
         if kind == GivenRows::Returned {
             scope.order = vec![ascending(scope.columns.len())];

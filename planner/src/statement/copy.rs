@@ -76,7 +76,8 @@ fn copy_from(
     let selection = match &copy.selection {
         None => None,
         Some(expr) => {
-            let scope = desc_scope(&target.desc, None, &target.item.name);
+            let scope =
+                desc_scope(&target.desc, None, &target.item.name).collated_like(target.item.id);
             let predicate = scx.with_queries(params, |p| condition(p, expr, &scope, "WHERE"))?;
             Some(lower_scalar(predicate, &target.desc.types)?)
         }

@@ -1,6 +1,7 @@
 //! Typed expressions, and bringing them to a type.
 
 use super::cast::{self, CastContext, cast_context};
+use super::collation::{Collation, Collations, has_collation};
 use super::fields::FieldNames;
 use crate::hir::HirScalar;
 use crate::params::ParamTypes;
@@ -26,6 +27,7 @@ pub struct Typed {
     pub position: usize,
     /// The field names, if the value is a record.
     pub names: FieldNames,
+    pub collation: Collation,
 }
 
 impl Typed {
@@ -36,7 +38,20 @@ impl Typed {
             names: FieldNames::of_type(&ty),
             ty,
             position: 0,
+            collation: Collation::Default,
         }
+    }
+
+    /// Gives the value a collation, if its type has one.
+    pub fn collated(mut self, collation: Collation) -> Typed {
+        let fits = match collation {
+            Collation::OfFields(_) => self.ty.fields().is_some(),
+            _ => has_collation(&self.ty),
+        };
+        if fits {
+            self.collation = collation;
+        }
+        self
     }
 
     pub fn at(mut self, position: usize) -> Typed {
@@ -71,6 +86,7 @@ impl Typed {
 pub struct Coercer<'a> {
     pub params: &'a RefCell<ParamTypes>,
     pub eval: &'a EvalCtx,
+    pub collations: Collations<'a>,
     /// Collects the quoted constants that mean something else under other settings; nobody asks
     /// about those of a statement that only runs.
     pub rewritten: Option<&'a RefCell<Vec<LiteralRewrite>>>,
@@ -317,6 +333,7 @@ impl Coercer<'_> {
         let plain = Coercer {
             params: self.params,
             eval: &EvalCtx::default(),
+            collations: self.collations,
             rewritten: None,
             stored: self.stored,
             mentions: None,
@@ -372,9 +389,11 @@ impl Coercer<'_> {
     /// An expression that still is of unknown type as text.
     pub fn concrete(&self, typed: Typed) -> Result<Typed, SqlError> {
         if typed.is_unknown() {
-            let position = typed.position;
+            let (position, collation) = (typed.position, typed.collation.clone());
             let expr = self.coerce(typed, &SqlType::Text, CastContext::Implicit)?;
-            Ok(Typed::new(expr, SqlType::Text).at(position))
+            Ok(Typed::new(expr, SqlType::Text)
+                .collated(collation)
+                .at(position))
         } else {
             Ok(typed)
         }

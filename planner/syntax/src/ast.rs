@@ -96,6 +96,8 @@ pub enum Statement {
     CreateSource(CreateSource),
     CreateSchema(CreateSchema),
     CreateDatabase {
+        /// The name of its default collation.
+        collation: Option<String>,
         name: Ident,
         template: Option<String>,
         owner: Option<Ident>,

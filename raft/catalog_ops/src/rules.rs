@@ -16,9 +16,12 @@ pub fn set_rules(
     ids: &mut AssignedIds,
 ) -> Result<(), CatalogOpError> {
     let before = &catalog.rules;
-    // Other relations only have rules of their indexes, webhooks a TTL, and sources their settings.
+    // Other relations only have rules of their indexes, views collations, webhooks a TTL, and sources their settings.
     let fits_others = rules.iter().all(|rule| {
-        rule.index().is_some() || rule.as_ttl().is_some() || rule.as_source_settings().is_some()
+        rule.index().is_some()
+            || rule.as_collation().is_some()
+            || rule.as_ttl().is_some()
+            || rule.as_source_settings().is_some()
     });
     if as_table(catalog, table).is_none() && !(fits_others && catalog.item(table).is_some()) {
         return Err(CatalogOpError::CatalogMoved);

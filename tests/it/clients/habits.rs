@@ -312,16 +312,20 @@ fn refusals_say_what_to_write_instead() {
                 "one table",
             ),
             (
-                "create table u (a int, exclude (a with =))",
+                "create collation german (locale = 'de_DE')",
                 "0A000",
-                "UNIQUE",
+                "COLLATE",
             ),
             (
                 "alter table t add primary key (a) with (fillfactor = 90)",
                 "0A000",
                 "Leave WITH",
             ),
-            ("create database d lc_collate 'de_DE'", "0A000", "locale C"),
+            (
+                "create database d encoding 'LATIN1'",
+                "0A000",
+                "encoding UTF8",
+            ),
             (
                 "alter database clusterd connection limit 0",
                 "0A000",

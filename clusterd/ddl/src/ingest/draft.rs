@@ -108,7 +108,7 @@ impl<'a> Draft<'a> {
         self.warn_of_all(
             "text is compared by its bytes here, but has another collation upstream",
             &Vec::from_iter(names),
-            "ORDER BY, min, max and comparisons of text can have other results than upstream.",
+            "ORDER BY, min, max and comparisons of text can have other results than upstream. Use COLLATE in queries and views.",
         );
     }
 

@@ -27,6 +27,10 @@ pub(super) struct DatabaseCopy<'a> {
 }
 
 impl<'a> DatabaseCopy<'a> {
+    pub fn default_collation(&self) -> Option<&'a str> {
+        self.catalog.default_collation(self.template)
+    }
+
     /// # Errors
     /// 0A000 if the template has objects that connect it with other systems.
     pub fn new(catalog: &'a Catalog, template: DatabaseId) -> Result<DatabaseCopy<'a>> {

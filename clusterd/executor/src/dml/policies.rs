@@ -4,7 +4,7 @@
 //! tables as they were before the statement, and its reads are conditions of the commit like any
 //! others.
 
-use crate::prepare::block_in_place_if;
+use crate::blocking::block_in_place_if;
 use crate::query::read_rows;
 use fault_injection::Bug;
 use optimizer::optimize::bind_block;

@@ -7,8 +7,8 @@
 
 mod touched;
 
+use crate::blocking::block_in_place_if;
 use crate::dml::{DmlChanges, TableWrite};
-use crate::prepare::block_in_place_if;
 use crate::query::{self, check_queues};
 use crate::sequence::written_numbers;
 use crate::transaction::claims::{WriteKind, claim};

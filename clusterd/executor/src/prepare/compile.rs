@@ -674,7 +674,8 @@ impl<'a> Compiler<'a> {
         };
         let long =
             has_costly_constants(&mir) || select_size(&mir, &oracle, &options) > INLINE_NODES;
-        let optimized = super::block_in_place_if(long, || optimize(mir, oracle, &options))?;
+        let optimized =
+            crate::blocking::block_in_place_if(long, || optimize(mir, oracle, &options))?;
         // If the evaluation of a constant was cancelled, the plan has an error in its place.
         self.values.cancel.check()?;
         self.volatile |= definitions.volatile.get();

@@ -1,6 +1,7 @@
 //! Binds the [parameters that come from settings and `now()`](session::statement::session_params).
 
-use super::{Preparer, block_in_place_if, preparer};
+use super::{Preparer, preparer};
+use crate::blocking::block_in_place_if;
 use repr::error::Result;
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;

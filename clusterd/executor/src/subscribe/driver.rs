@@ -13,7 +13,7 @@ use super::follower::{Follower, INLINE_SORT_ROWS, Interruption, STREAM_AGE_MAX_U
 use super::shared_plan::SharedPlan;
 use super::stages::Stages;
 use super::subscriber::Subscriber;
-use crate::prepare::block_in_place_if;
+use crate::blocking::block_in_place_if;
 use node::lead::SubscribeQueue;
 use optimizer::optimize::Execution;
 use planner::plans::Envelope;

@@ -25,7 +25,7 @@ use super::shared_plan::{SharedPlan, is_get};
 use super::small_delta::{self, DeltaInputs, SharedRows};
 use super::subscriber::Subscriber;
 use super::summary::Summary;
-use crate::prepare::block_in_place_if;
+use crate::blocking::block_in_place_if;
 use crate::query::missing_index::missing_index;
 use crate::query::recorded::{RecordedQuery, RecordedRows, WorkLimit};
 use crate::query::view::TableView;

@@ -32,6 +32,10 @@ pub fn add_ops(
     check_keeps_unsent(attempt.txn.snapshot().view(point).0, &ops)?;
     altered_sinks::check_updates(attempt.txn.snapshot().view(point).0, &ops)?;
     warn_of_lost_history(attempt.txn, attempt.messages, &ops, point);
+    ops.extend(super::view_collations::collation_ops(
+        attempt.txn.snapshot().view(point).0.catalog(),
+        &ops,
+    )?);
     ops.extend(default_grants(
         attempt.txn.snapshot().view(point).0.catalog(),
         &ops,

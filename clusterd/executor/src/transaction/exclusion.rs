@@ -9,7 +9,7 @@
 //! transaction counts as one that both refers to the group and removes it, which conflicts with every other such
 //! transaction. ENV thus evaluates no expression. A lock on the group lets writers wait instead of failing.
 
-use crate::prepare::block_in_place_if;
+use crate::blocking::block_in_place_if;
 use crate::transaction::references::read_rows;
 use crate::transaction::rejection::values_text;
 use crate::transaction::unapplied::apply_inserts;

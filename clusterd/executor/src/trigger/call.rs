@@ -71,6 +71,7 @@ impl TriggerCall<'_> {
             Some(TransitionTable {
                 name: name.clone()?,
                 relation,
+                of: table.id,
                 desc: signature.result.columns(),
             })
         });

@@ -1,6 +1,7 @@
 //! DECLARE, FETCH and MOVE.
 
-use executor::prepare::{block_in_place_if, compile_part};
+use executor::blocking::block_in_place_if;
+use executor::prepare::compile_part;
 use executor::query::select_set;
 use introspection::latest_names;
 use planner::plans::{DeclarePlan, DeclareSource, FetchPlan, QueryPlan};

@@ -68,7 +68,10 @@ impl Settings {
         Ok(())
     }
 
-    fn set_defaults<'a>(&mut self, values: impl IntoIterator<Item = (&'static str, &'a str)>) {
+    pub(crate) fn set_defaults<'a>(
+        &mut self,
+        values: impl IntoIterator<Item = (&'static str, &'a str)>,
+    ) {
         for (name, value) in values {
             let value = super::Value::from(value.to_owned());
             self.base.insert(name.into(), value.clone());

@@ -492,7 +492,12 @@ impl OptimizerCatalog for CatalogOracle<'_> {
             return Vec::from_iter(of_ttl);
         };
         let indexes = self.catalog.indexes_on(id).map(|(item, index)| {
-            let computed = || self.catalog.rules.computed_of(id, item.id);
+            let computed = || {
+                self.catalog
+                    .rules
+                    .computed_of(id, item.id)
+                    .filter(|_| !self.catalog.is_plain_index(item.id, index))
+            };
             let read = computed()
                 .flat_map(|of| of.key())
                 .flat_map(ScalarExpr::support);

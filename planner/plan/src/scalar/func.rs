@@ -26,6 +26,7 @@ mod array;
 mod boolean;
 mod bytes;
 mod cast;
+mod collate;
 mod compare;
 pub mod deferred;
 mod enumeration;
@@ -296,6 +297,7 @@ pub fn all() -> impl Iterator<Item = &'static FuncDef> {
         cast::time::TABLE,
         system_info::TABLE,
         super::catalog_fns::TABLE,
+        collate::TABLE,
         compare::TABLE,
         text::convert::TABLE,
         time::date::TABLE,

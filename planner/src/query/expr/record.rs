@@ -64,7 +64,10 @@ pub fn numbered(value: &Typed, i: usize) -> Result<Typed, SqlError> {
     };
     let own = value.names.fields().get(i);
     let names = own.map(|field| field.names.clone()).unwrap_or_default();
-    Ok(Typed::new(expr, ty).named(names).at(value.position))
+    Ok(Typed::new(expr, ty)
+        .named(names)
+        .collated(value.collation.of_field(i))
+        .at(value.position))
 }
 
 /// The expression before a trailing `.*`, if there is one.

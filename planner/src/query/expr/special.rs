@@ -664,6 +664,12 @@ fn quantified_array(
                 .with_hint("No operator matches the given name and argument types. You might need to add explicit type casts.")
         })?;
     let is_like = name.ends_with("like");
+    let order = match symbol {
+        "<" | "<=" | ">" | ">=" => qcx
+            .collations()
+            .order(&qcx.collations().of_all([&value, &array])?, &ty)?,
+        _ => None,
+    };
     let ty = if is_like { SqlType::Text } else { ty };
     let value = match value.ty {
         // A pattern must also match the padding, which a cast to text would remove.
@@ -673,10 +679,16 @@ fn quantified_array(
     let array = qcx
         .coercer()
         .coerce(array, &ty.clone().array_of(), CastContext::Implicit)?;
-    let args = vec![
-        func::unpadded(value, &ty)?,
-        func::unpadded(array, &ty.array_of())?,
-    ];
+    let args = match order {
+        Some(order) => Vec::from(
+            [(value, ty.clone()), (array, ty.array_of())]
+                .map(|(of, ty)| order.key(Typed::new(of, ty)).expr),
+        ),
+        None => vec![
+            func::unpadded(value, &ty)?,
+            func::unpadded(array, &ty.array_of())?,
+        ],
+    };
     let test = cast::call(&format!("{kind}_{name}"), args, SqlType::Bool)?;
     Ok(Typed::bool(test).at(at))
 }

@@ -26,7 +26,8 @@ fn nested_query(
     ctx: &Ctx<'_>,
     query: &Query,
 ) -> Result<(Hir, Scope), SqlError> {
-    let planned = plan_query(qcx, query, Env::inside(ctx), false)?;
+    let planned =
+        super::with_operands_apart(qcx, || plan_query(qcx, query, Env::inside(ctx), false)).0?;
     let planned = concrete_outputs(qcx, planned)?;
     as_relation(planned)
 }
@@ -68,7 +69,10 @@ pub(crate) fn scalar_subquery(
         }
         Err(hir) => HirScalar::Subquery(Box::new(hir), ty.clone()),
     };
-    Ok(Typed::new(value, ty).named(names).at(at))
+    Ok(Typed::new(value, ty)
+        .named(names)
+        .collated(column.collation.clone())
+        .at(at))
 }
 
 /// The columns of a subquery of one row at most.
@@ -117,6 +121,7 @@ pub(crate) fn array_of_rows(
     }
     let element = planned.scope.columns[0].ty.ty.without_typmod();
     let names = planned.scope.names_of(0);
+    let collation = planned.scope.columns[0].collation.clone();
     let order_by = planned.order_by.clone();
     if planned.limit.is_none() && planned.offset.is_none() {
         planned.order_by.clear();
@@ -156,7 +161,7 @@ pub(crate) fn array_of_rows(
     let empty = cast::call("make_array", vec![], array_ty.clone())?;
     let empty = qcx.coercer().fold(empty)?;
     let array = HirScalar::call("coalesce", vec![value, empty], array_ty.clone());
-    Ok(Typed::new(array, array_ty).named(names))
+    Ok(Typed::new(array, array_ty).named(names).collated(collation))
 }
 
 pub(super) fn in_subquery(
@@ -192,7 +197,7 @@ pub(super) fn row_of_subquery(
     };
     let lefts = lefts.into_iter().map(shifted).collect();
     let columns = scope.columns.iter().enumerate();
-    let rights = columns.map(|(i, c)| Typed::new(HirScalar::column(i), c.ty.ty.clone()));
+    let rights = columns.map(|(i, _)| scope.value_of(i, HirScalar::column(i)));
     let test = compare_rows(qcx, lefts, symbol, rights.collect())?;
     let tested = Box::new(hir.map(vec![test]).project(vec![width]));
     Ok(Typed::bool(HirScalar::Subquery(tested, SqlType::Bool)).at(at))
@@ -223,13 +228,16 @@ pub(super) fn quantified_subquery(
     // The left side, seen from inside the subquery.
     let inner_lefts: Vec<Typed> = lefts
         .iter()
-        .map(|l| Typed::new(l.expr.clone().shifted(1), l.ty.clone()).at(l.position))
+        .map(|l| Typed {
+            expr: l.expr.clone().shifted(1),
+            ..l.clone()
+        })
         .collect();
     let rights: Vec<Typed> = scope
         .columns
         .iter()
         .enumerate()
-        .map(|(i, c)| Typed::new(HirScalar::column(i), c.ty.ty.clone()))
+        .map(|(i, _)| scope.value_of(i, HirScalar::column(i)))
         .collect();
     let test = match (lefts.len(), symbol) {
         (1, _) => {

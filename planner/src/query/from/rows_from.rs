@@ -18,6 +18,7 @@ use crate::scope::{RelationName, Scope, ScopeColumn};
 use crate::session::PG_CATALOG;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
+use crate::types::collation::has_collation;
 use crate::types::declared::declared_type;
 use plan::TableFunc;
 use plan::table_func::StepCall;
@@ -133,12 +134,13 @@ pub(super) fn function_item(
             };
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(first.at));
         }
-        let (mut rows, mut populated) = (vec![], None);
+        let (mut rows, mut populated, mut collations) = (vec![], None, vec![]);
         for call in &calls {
             let args = match call.args {
                 Args::Call(args) => call_args(qcx, &ctx, &call.name, args, call.at)?,
                 Args::Exprs(exprs) => expr::exprs(qcx, &ctx, exprs)?,
             };
+            collations.push(qcx.collations().of_all(&args)?.as_column());
             populated = populate::populated(qcx, &call.name, &args)?;
             if populated.is_some() && calls.len() > 1 {
                 let what = format!("{}() of rows with domains in ROWS FROM", call.name);
@@ -176,7 +178,16 @@ pub(super) fn function_item(
             schema: None,
             name: relation.clone(),
         });
+        // A function of one column passes on the collation of its arguments.
+        if columns.len() != calls.len() + usize::from(with_ordinality) {
+            collations.clear();
+        }
+        let mut collations = collations.into_iter();
         let columns = columns.into_iter().map(|(name, ty)| ScopeColumn {
+            collation: collations
+                .next()
+                .filter(|_| has_collation(&ty))
+                .unwrap_or_default(),
             relation: Some(shared.clone()),
             name: name.unwrap_or_else(|| relation.clone()),
             ty: ty.nullable(true),

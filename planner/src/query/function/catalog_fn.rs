@@ -135,10 +135,29 @@ pub(crate) fn call_function(
             unified(qcx, "coalesce", "COALESCE", args)
         }
         "greatest" | "least" => {
-            let extreme = match name {
-                "greatest" => unified(qcx, "greatest", "GREATEST", args)?,
-                _ => unified(qcx, "least", "LEAST", args)?,
+            let (func, place) = if name == "greatest" {
+                ("greatest", "GREATEST")
+            } else {
+                ("least", "LEAST")
             };
+            let ty =
+                crate::types::common_type(&Vec::from_iter(args.iter().map(|arg| arg.ty.clone())));
+            if let Some(ty) = ty
+                && let Some(order) = qcx
+                    .collations()
+                    .order(&qcx.collations().of_all(&args)?, &ty)?
+            {
+                let (values, ty) = qcx.coercer().unify(args, place)?;
+                let pairs = values
+                    .into_iter()
+                    .map(|value| order.pair(Typed::new(value, ty.clone())));
+                let extreme = unified(qcx, func, place, pairs.collect())?;
+                return Ok(crate::types::collation::TextOrder::value_of(
+                    extreme.expr,
+                    ty,
+                ));
+            }
+            let extreme = unified(qcx, func, place, args)?;
             check_comparison(&extreme.ty)?;
             Ok(extreme)
         }

@@ -35,8 +35,15 @@ pub(super) fn hypothetical(
     }
     let (mut given, mut fields, mut order) = (vec![], vec![], String::new());
     for (value, (key, direction)) in row.into_iter().zip(keys) {
+        let collation = qcx.collations().of_all([&value, &key])?;
         let (pair, ty) = qcx.coercer().unify(vec![value, key], "WITHIN GROUP")?;
-        let mut pair = pair.into_iter().map(|expr| Typed::new(expr, ty.clone()));
+        let text_order = qcx.collations().order(&collation, &ty)?;
+        let mut pair =
+            pair.into_iter()
+                .map(|expr| match (Typed::new(expr, ty.clone()), &text_order) {
+                    (value, Some(order)) => order.key(value),
+                    (value, None) => value,
+                });
         given.extend(pair.next());
         fields.extend(pair.next());
         order.push_str(order_code(&direction));

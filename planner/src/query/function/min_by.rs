@@ -40,6 +40,10 @@ pub(super) fn min_by(
     };
     let (value, key) = (qcx.coercer().concrete(value)?, qcx.coercer().concrete(key)?);
     check_order(&key.ty, key.position)?;
+    let key = match qcx.collations().order_of(&key)? {
+        Some(order) => order.key(key),
+        None => key,
+    };
     let (ty, names) = (value.ty.clone(), value.names.clone());
     let only_if = |condition: HirScalar, pair: Typed| {
         let expr = HirScalar::If {

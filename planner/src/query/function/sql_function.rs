@@ -316,6 +316,7 @@ pub(super) fn function_in_sql(
             origin: None,
             hidden: false,
             is_function_result: false,
+            collation: arg.collation.as_column(),
         });
     }
     let feature = match name {

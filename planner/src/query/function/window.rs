@@ -319,13 +319,20 @@ fn window_of_spec(
     let (mut order_by, mut partition_by) = within(ctx, definition, |inner| {
         let mut order_by = vec![];
         for (place, term) in spec.order_by.iter().enumerate() {
-            let key = qcx.coercer().concrete(plan_expr(qcx, inner, &term.expr)?)?;
+            let key = qcx
+                .coercer()
+                .concrete(crate::query::expr::plan_apart(qcx, inner, &term.expr)?)?;
             check_order(&key.ty, position(term.expr.span()))?;
-            order_by.push((crate::func::sort_key(key), column_order(term, place)?));
+            order_by.push((
+                crate::func::sort_key(qcx.collations(), key)?,
+                column_order(term, place)?,
+            ));
         }
         let mut partition_by = vec![];
         for expr in &spec.partition_by {
-            let key = qcx.coercer().concrete(plan_expr(qcx, inner, expr)?)?;
+            let key = qcx
+                .coercer()
+                .concrete(expr::plan_apart(qcx, inner, expr)?)?;
             check_equality(&key.ty, position(expr.span()))?;
             partition_by.push(key.expr);
         }

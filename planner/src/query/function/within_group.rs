@@ -113,15 +113,56 @@ pub(super) fn within_group(
         }
         _ => qcx.coercer().concrete(value)?,
     };
+    let Some(order) = qcx.collations().order_of(&value)? else {
+        return chosen(
+            qcx,
+            name,
+            (value, desc.desc),
+            direct.into_iter().next(),
+            filter,
+            missing,
+        )
+        .map(|value| value.at(at));
+    };
+    if direct
+        .iter()
+        .any(|fraction| fraction.ty.element().is_some())
+    {
+        return Err(syntax::error::unsupported_feature(
+            "an array of percentiles of text in a collation",
+        )
+        .with_hint("Call percentile_disc once for each fraction.")
+        .at(at));
+    }
+    let ty = value.ty.without_typmod();
+    let pair = chosen(
+        qcx,
+        name,
+        (order.pair(value), desc.desc),
+        direct.into_iter().next(),
+        filter,
+        missing,
+    )?;
+    Ok(crate::types::collation::TextOrder::value_of(pair.expr, ty).at(at))
+}
+
+/// The mode of the values, or their percentile for a fraction.
+fn chosen(
+    qcx: &QueryContext<'_>,
+    name: &str,
+    (value, is_descending): (Typed, bool),
+    fraction: Option<Typed>,
+    filter: Option<HirScalar>,
+    missing: impl Fn() -> SqlError,
+) -> Result<Typed, SqlError> {
     let ty = value.ty.without_typmod();
     let collected = collected(value, filter)?;
-    let desc = HirScalar::bool(desc.desc);
-    let Some(fraction) = direct.into_iter().next() else {
+    let desc = HirScalar::bool(is_descending);
+    let Some(fraction) = fraction else {
         return Ok(Typed::new(
             cast::call("array_mode", vec![collected, desc], ty.clone())?,
             ty,
-        )
-        .at(at));
+        ));
     };
     let is_list = fraction.ty.element().is_some();
     let fraction_ty = if is_list {
@@ -139,7 +180,7 @@ pub(super) fn within_group(
     };
     let result = if is_list { array_of(&ty) } else { ty };
     let value = cast::call(function, vec![collected, fraction, desc], result.clone())?;
-    Ok(Typed::new(value, result).at(at))
+    Ok(Typed::new(value, result))
 }
 
 /// The values of a group in ascending order, NULLs last.

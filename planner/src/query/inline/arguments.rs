@@ -27,7 +27,9 @@ pub(super) fn placeholders(call: &Call) -> Vec<Typed> {
         } else {
             HirScalar::column(index)
         };
-        Typed::new(expr, arg.ty.clone()).named(arg.names.clone())
+        Typed::new(expr, arg.ty.clone())
+            .named(arg.names.clone())
+            .collated(arg.collation.clone())
     });
     each.collect()
 }

@@ -148,7 +148,10 @@ pub(super) fn resolve(
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(at));
     }
     note_call(qcx, &name, &function, names_item)?;
+    // All arguments have the collation of the call.
+    let collation = qcx.collations().of_all(&values)?.as_column();
     let args = bound_args(qcx, found, values, &chosen.ret)?;
+    let args = Vec::from_iter(args.into_iter().map(|arg| arg.collated(collation.clone())));
     Ok(Some(Call {
         function,
         args,

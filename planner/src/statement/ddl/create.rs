@@ -71,6 +71,7 @@ pub(crate) fn create_database(
     name: &Ident,
     owner: Option<&Ident>,
     template: Option<&str>,
+    collation: Option<&str>,
     if_not_exists: bool,
 ) -> Result<Plan, SqlError> {
     let name = fold(name);
@@ -93,8 +94,30 @@ pub(crate) fn create_database(
     };
     // PostgreSQL's own templates are empty.
     let template = template.filter(|name| !["template0", "template1"].contains(name));
+    let collation = collation
+        .map(|name| crate::types::collation::collation_named(session.catalog, name))
+        .transpose()?;
+    if let Some(name) = &collation
+        && let Some(template) = template.and_then(|name| session.catalog.database_by_name(name))
+        && session
+            .catalog
+            .default_collation(template.id)
+            .unwrap_or("C")
+            != name
+    {
+        let message = format!(
+            "new collation ({name}) is incompatible with the collation of the template database"
+        );
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+            .with_hint("Use template0 as template."));
+    }
+    let collation = collation.filter(|name| !crate::types::collation::is_by_bytes(name));
     Ok(Plan::Ddl(match template {
-        None => DdlPlan::CreateDatabase { name, owner },
+        None => DdlPlan::CreateDatabase {
+            name,
+            owner,
+            collation,
+        },
         Some(template) => DdlPlan::CopyDatabase {
             name,
             owner,

@@ -3,10 +3,11 @@
 use super::temporary::{TemporaryPlan, on_commit};
 use crate::params::ParamTypes;
 use crate::plans::{CreateItemPlan, CreateTableAsPlan, DdlPlan, Plan};
-use crate::query::root_relation;
 use crate::query::with::lower_with_ctes;
+use crate::query::{ordered_relation, without_sort_keys};
 use crate::statement::ddl::table::check_free;
 use crate::statement::ddl::temporary::schema_of_new;
+use crate::statement::definition::declared::collation_rules;
 use crate::statement::{StatementContext, query};
 use catalog::{Column, Item, ItemKind, Table};
 use repr::{GlobalId, RelationDesc, ShardId, SqlError, SqlState, SqlType};
@@ -33,13 +34,15 @@ pub(crate) fn create_table_as(
             }));
         }
     };
-    let (rows, desc) = scx.with_queries(params, |planner| {
-        let (hir, desc) = root_relation(planner, query)?;
+    let (rows, desc, rules) = scx.with_queries(params, |planner| {
+        let (hir, scope) = ordered_relation(planner, query)?;
+        let rules = collation_rules(planner.collations(), &scope)?;
+        let (hir, desc) = without_sort_keys((hir, scope));
         if !create.with_data {
             // Nothing is read.
             planner.take_needs();
         }
-        Ok((lower_with_ctes(planner, hir)?, desc))
+        Ok((lower_with_ctes(planner, hir)?, desc, rules))
     })?;
     let name = Name::new(&create.name)?;
     let schema = schema_of_new(scx.session, &name, temporary)?;
@@ -77,7 +80,7 @@ pub(crate) fn create_table_as(
             security: None,
             notices: vec![],
             with: vec![],
-            rules: vec![],
+            rules,
             temporary: TemporaryPlan {
                 schema: None,
                 on_commit,

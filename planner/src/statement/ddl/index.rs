@@ -218,7 +218,7 @@ fn index_keys(
         let exprs = columns.iter().map(|c| ScalarExpr::Column(*c)).collect();
         return Ok((columns.into_iter().map(column_key).collect(), exprs));
     };
-    let scope = desc_scope(desc, None, &on.name);
+    let scope = desc_scope(desc, None, &on.name).collated_like(on.id);
     let planner = QueryContext::new(session, ParamTypes::forbidden()).with_mentions();
     let (mut keys, mut exprs) = (vec![], vec![]);
     for expr in syntax {
@@ -233,6 +233,14 @@ fn index_keys(
             )
             .at(at));
         }
+        // The order of a UNIQUE index serves nothing, and its equality is the same in every collation.
+        let order = planner.collations().order_of(&typed)?;
+        let has_own_order = |column: usize| {
+            let of_column = planner
+                .collations()
+                .order(&scope.columns[column].collation, &desc.types[column].ty);
+            !create.unique && of_column.is_ok_and(|of_column| of_column != order)
+        };
         let lowered = lower_scalar(typed.expr, &desc.types)?;
         if !is_immutable(&lowered, &desc.types) {
             let message = "functions in index expression must be marked IMMUTABLE";
@@ -241,7 +249,7 @@ fn index_keys(
         // A function that returns its argument may be replaced.
         let has_call = !planner.take_mentions().calls.is_empty();
         keys.push(match &lowered {
-            ScalarExpr::Column(c) if !has_call => column_key(*c),
+            ScalarExpr::Column(c) if !has_call && !has_own_order(*c) => column_key(*c),
             _ => IndexKey {
                 sql: independent_expr(session, canonical(expr), &desc.types, |planner, expr| {
                     let typed = query::scalar(planner, expr, &scope, "index expressions")?;

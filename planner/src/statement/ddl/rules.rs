@@ -136,7 +136,7 @@ pub(crate) struct Subject {
 impl Subject {
     pub fn new(item: &Item, generated: Vec<usize>) -> Subject {
         let desc = item_desc(item).unwrap_or_default();
-        let scope = desc_scope(&desc, None, &item.name);
+        let scope = desc_scope(&desc, None, &item.name).collated_like(item.id);
         Subject {
             name: item.name.clone(),
             desc,

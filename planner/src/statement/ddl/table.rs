@@ -18,7 +18,7 @@ use crate::statement::ddl::rules::{check_rules_known, new_rules};
 use crate::statement::ddl::sequence::column::{column_sequence, sequence_items};
 use crate::statement::ddl::taken::taken_names;
 use crate::statement::ddl::temporary::{check_defaults_last, schema_of_new};
-use crate::statement::definition::declared::{collation_of, column_collation, table_parameters};
+use crate::statement::definition::declared::{column_collation, table_parameters};
 use crate::statement::definition::stored::check_default_query;
 use crate::statement::definition::stored::independent_expr;
 use crate::types::DeclaredType;
@@ -26,6 +26,7 @@ use crate::types::cast::CastContext;
 use crate::types::coerce::CoerceError;
 use crate::types::declared::{full_name, type_sql};
 use crate::types::equality::check_index;
+use catalog::collation::collation_of;
 use catalog::rules::{Deferral, Rule};
 use catalog::{
     Catalog, Column, ColumnDefault, Item, ItemKind, KeyConstraint, KeyConstraintKind, Table,
@@ -310,7 +311,7 @@ pub(super) fn column_collations(
         ColumnOption::Collation(name) => Some(name),
         _ => None,
     });
-    let declared = given.map(|name| column_collation(column, ty, name));
+    let declared = given.map(|name| column_collation(session.catalog, column, ty, name));
     let declared = declared.transpose()?.flatten();
     Ok(declared.filter(|_| check_rules_known(session, "COLLATE").is_ok()))
 }

@@ -1,4 +1,4 @@
-//! Declarations that change no answer: storage parameters, collations, access methods, operator
+//! Declarations beside types and constraints: storage parameters, collations, access methods, operator
 //! classes and the columns that an index includes. The catalog keeps them for dumps and
 //! introspection.
 
@@ -6,6 +6,9 @@ use super::method::{self, BTREE};
 use crate::session::SessionView;
 use crate::statement::ddl::rules::check_rules_known;
 use crate::types::cast::is_collatable;
+use crate::types::collation::{
+    Collations, DEFAULT, has_collation, known_collation, not_collatable,
+};
 use catalog::IndexKey;
 use catalog::rules::{Attribute, DeclaredAttribute, Part, Rule};
 use repr::{GlobalId, RelationDesc, SqlError, SqlState, SqlType};
@@ -209,49 +212,36 @@ fn rule(part: Part, with: Attribute) -> Rule {
 /// The collation that a column is declared with; `None` for the usual one.
 ///
 /// # Errors
-/// If the server does not order text like this, or the column has no text.
+/// If there is no such collation, or the column has no text.
 pub(crate) fn column_collation(
+    catalog: &catalog::Catalog,
     column: usize,
     ty: &SqlType,
     name: &ObjectName,
 ) -> Result<Option<Rule>, SqlError> {
     let at = name.0.last().and_then(|part| part.as_ident());
-    let at = at.map_or(0, |ident| position(ident.span));
-    let collation = known_collation(name)?;
-    let element = ty.element();
-    if !is_collatable(element.as_ref().unwrap_or(ty)) {
-        let message = format!("collations are not supported by type {}", ty.base_name());
-        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(at));
+    let collation = known_collation(catalog, name)?;
+    if !has_collation(ty) {
+        return Err(not_collatable(ty).at(at.map_or(0, |ident| position(ident.span))));
     }
-    let is_usual = collation == "default";
-    let with = Attribute::Collation(collation.to_owned());
-    Ok((!is_usual).then(|| rule(Part::Column(column), with)))
+    Ok((collation != DEFAULT).then(|| rule(Part::Column(column), Attribute::Collation(collation))))
 }
 
-/// The name of a collation in the catalog. All of them compare by bytes.
-pub(crate) fn known_collation(name: &ObjectName) -> Result<&'static str, SqlError> {
-    let idents = name.0.iter().filter_map(|part| part.as_ident());
-    let parts: Vec<_> = idents.collect();
-    let written = parts.last().map_or_else(String::new, |ident| fold(ident));
-    let is_system = match parts.as_slice() {
-        [schema, _] => fold(schema) == crate::session::PG_CATALOG,
-        parts => parts.len() == 1,
-    };
-    let known = match written.as_str() {
-        "default" => Some("default"),
-        "C" | "c" => Some("C"),
-        "POSIX" | "posix" => Some("POSIX"),
-        "ucs_basic" => Some("ucs_basic"),
-        "C.utf8" | "C.UTF-8" => Some("C.utf8"),
-        _ => None,
-    };
-    known.filter(|_| is_system).ok_or_else(|| {
-        let at = parts.first().map_or(0, |ident| position(ident.span));
-        let message = format!("collation \"{written}\" for encoding \"UTF8\" does not exist");
-        SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-            .at(at)
-            .with_hint("Text compares by bytes: use \"C\", or leave the collation out.")
-    })
+/// The collations that stored columns get from those of a query.
+pub(crate) fn collation_rules(
+    collations: Collations<'_>,
+    scope: &crate::scope::Scope,
+) -> Result<Vec<Rule>, SqlError> {
+    let each = scope
+        .columns
+        .iter()
+        .filter(|column| !column.is_nameless())
+        .enumerate()
+        .map(|(at, column)| {
+            let name = collations.name(&column.collation)?;
+            Ok(name.map(|name| rule(Part::Column(at), Attribute::Collation(name.to_string()))))
+        });
+    each.filter_map(Result::transpose).collect()
 }
 
 /// The attributes that an index is declared with. `keys` are those of the index over the columns
@@ -350,14 +340,6 @@ pub fn parameters_of(rules: &[Rule], part: Part) -> &[String] {
         _ => None,
     });
     found.next().unwrap_or_default()
-}
-
-/// The collation of a column, if it is not the usual one.
-pub fn collation_of(rules: &[Rule], column: usize) -> Option<&str> {
-    attributes(rules, Part::Column(column)).find_map(|with| match with {
-        Attribute::Collation(name) => Some(name.as_str()),
-        _ => None,
-    })
 }
 
 /// The attributes that an index was declared with.

@@ -373,16 +373,64 @@ pub fn plan_stored_expr(
     stored_planner(catalog, on, |planner| plan_over(planner, on, sql))
 }
 
+/// As [`plan_stored_expr`], for the sort key of the expression in its collation. `None` if it is ordered by bytes.
+///
+/// # Errors
+/// If the text cannot be planned, or has two collations.
+pub fn plan_collation_key(
+    catalog: &Catalog,
+    on: GlobalId,
+    sql: &str,
+) -> Result<Option<ScalarExpr>, SqlError> {
+    stored_planner(catalog, on, |planner| {
+        let (value, types) = typed_over(planner, on, sql)?;
+        let order = planner.collations().order_of(&value)?;
+        order
+            .map(|order| lower_scalar(order.key(value).expr, &types))
+            .transpose()
+    })
+}
+
+/// The collations of the columns of a view's query, as rules of the view.
+///
+/// # Errors
+/// If the query cannot be planned, or a column has two collations.
+pub fn view_collations(
+    catalog: &Catalog,
+    view: &catalog::Item,
+) -> Result<Vec<catalog::rules::Rule>, SqlError> {
+    let (query, clauses) = syntax::parse::parse_query(view.query_sql().unwrap_or_default())?;
+    stored_session(catalog, database_of(catalog, view.id), |session| {
+        let planner = QueryContext::of_stored(session).with_clauses(clauses);
+        let (_, mut scope) = ordered_relation(&planner, &query)?;
+        let (desc, stored) = (scope.named_columns(), item_desc(view).unwrap_or_default());
+        if desc.arity() > stored.arity() {
+            scope = scope.project(&stored_columns(&desc, &stored));
+        }
+        scope.columns.truncate(stored.arity());
+        super::declared::collation_rules(planner.collations(), &scope)
+    })
+}
+
 fn plan_over(planner: &QueryContext<'_>, on: GlobalId, sql: &str) -> Result<ScalarExpr, SqlError> {
+    let (value, types) = typed_over(planner, on, sql)?;
+    lower_scalar(value.expr, &types)
+}
+
+/// An expression over the columns of a relation, and their types.
+fn typed_over(
+    planner: &QueryContext<'_>,
+    on: GlobalId,
+    sql: &str,
+) -> Result<(crate::types::coerce::Typed, Vec<ColumnType>), SqlError> {
     let expr = syntax::parse::parse_expr(sql)?;
     let Some(item) = planner.session.catalog.item(on) else {
         return Err(SqlError::relation_not_found(&on.to_string()));
     };
     let desc = item_desc(item).unwrap_or_default();
-    let scope = desc_scope(&desc, None, Relation::Item(item).name());
+    let scope = desc_scope(&desc, None, Relation::Item(item).name()).collated_like(on);
     let typed = query::scalar(planner, &expr, &scope, "index expressions")?;
-    let typed = planner.coercer().concrete(typed)?;
-    lower_scalar(typed.expr, &desc.types)
+    Ok((planner.coercer().concrete(typed)?, desc.types))
 }
 
 /// The text of an expression that a definition keeps, as it means the same to every session. `plan`

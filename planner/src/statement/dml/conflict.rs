@@ -118,6 +118,7 @@ fn conflict_update(
     // The proposed row has defaults and the values of triggers, so reading it needs SELECT.
     for (proposed, stored) in excluded.columns.iter_mut().zip(&scope.columns) {
         proposed.origin = stored.origin;
+        proposed.collation = stored.collation.clone();
     }
     watch_alias(planner, &excluded);
     check_duplicates(scope, &excluded)?;

@@ -246,6 +246,7 @@ fn scopes(mut own: Scope, source: Scope) -> Scopes {
         origin: None,
         hidden: true,
         is_function_result: false,
+        collation: Default::default(),
     });
     let mut nameless = own.clone();
     for column in &mut nameless.columns {

@@ -30,7 +30,7 @@ const INSTEAD: &[(&str, &str)] = &[
     ),
     (
         "CREATE COLLATION",
-        "Text compares by bytes. Use COLLATE \"C\", or order by lower(text).",
+        "Name the locale in COLLATE, as in COLLATE \"de-u-co-phonebk-x-icu\".",
     ),
     (
         "CREATE TABLESPACE",
@@ -189,7 +189,10 @@ const INSTEAD: &[(&str, &str)] = &[
         "a storage parameter of TOAST",
         "Leave it out: it would change nothing.",
     ),
-    ("COLLATION FOR", "Text has one collation, by bytes."),
+    (
+        "COLLATION FOR",
+        "pg_attribute has the collations of columns.",
+    ),
     ("FOR READ ONLY", "Leave the clause out."),
     ("type xml", "Use text."),
     (
@@ -198,7 +201,7 @@ const INSTEAD: &[(&str, &str)] = &[
     ),
     (
         "a database with",
-        "Leave the option out: databases start empty, with the encoding UTF8 and the locale C, and take all connections.",
+        "Leave the option out: databases start empty, with the encoding UTF8, and take all connections.",
     ),
     (
         "a temporary materialized view",

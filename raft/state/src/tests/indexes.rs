@@ -75,6 +75,14 @@ fn with_indexes(level: Level) -> State {
             .has(repr::Feature::SparseTrees)
             .then(|| Rule::of_index(PARTIAL, below_five())),
     );
+    rules.extend(
+        level
+            .has(repr::Feature::SparseTrees)
+            .then(|| Rule::IndexPredicate {
+                index: PARTIAL,
+                sql: "a < 5".into(),
+            }),
+    );
     let version = state.catalog().version;
     commit(&mut state, |txn| {
         txn.checks = vec![Check::CatalogUnchanged { version }];

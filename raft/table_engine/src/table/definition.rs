@@ -25,9 +25,9 @@ impl TableIndex {
         TableIndex::all_of(catalog, index).into_iter().next()
     }
 
-    /// Everything that serves an index. That is nothing if the index is not on a table. Only an index
-    /// with inverted keys has several: one for each of these, and then the order of the parts before the
-    /// first. Without planned expressions, only the index's plain columns count.
+    /// Everything that serves an index. That is nothing if the index is not on a table. An index
+    /// with inverted keys has one for each of these, and then the order of the parts before the first. Keys
+    /// with a collation add further orders. Without planned expressions, only the index's plain columns count.
     pub fn all_of(catalog: &Catalog, id: GlobalId) -> Vec<TableIndex> {
         if let Some(ttl) = catalog.rules.ttl_of(id)
             && let Some(table) = catalog.item(id)
@@ -44,7 +44,7 @@ impl TableIndex {
         };
         let computed = catalog.rules.computed_of(index.on, id).cloned();
         let computed = Vec::from_iter(computed.map(TableIndex::Computed));
-        if !computed.is_empty() {
+        if !computed.is_empty() && !catalog.is_plain_index(id, index) {
             return computed;
         }
         let is_inverted = |&(place, column): &(usize, usize)| {
@@ -63,6 +63,7 @@ impl TableIndex {
         if !columns.is_empty() {
             all.push(TableIndex::Ordered { columns });
         }
+        all.extend(computed);
         all
     }
 

@@ -279,9 +279,33 @@ fn is_number(expr: &Expr) -> bool {
 }
 
 impl Draft {
+    /// Notes that a column has another collation. The plans of views have the old one.
+    fn change_order(&mut self, catalog: &catalog::Catalog, column: usize) -> Result<(), SqlError> {
+        let mut views = catalog
+            .dependents_of(self.item.id)
+            .filter(|item| item.query_sql().is_some());
+        if let Some(view) = views.next() {
+            return Err(syntax::error::unsupported_feature(
+                "a new collation for a column of a table that a view reads",
+            )
+            .with_hint(format!(
+                "Drop view {}, and create it again afterwards.",
+                view.name
+            )));
+        }
+        self.typed.insert(column);
+        // Generated columns and the keys of unique indexes may compare the column, so all rows are computed again.
+        if self.retyped.iter().all(|(retyped, _)| *retyped != column) {
+            self.retyped
+                .push((column, plan::ScalarExpr::Column(column)));
+        }
+        Ok(())
+    }
+
     /// A new type of a column has its usual collation, unless another one is given.
     pub(super) fn set_collation(
         &mut self,
+        catalog: &catalog::Catalog,
         column: &Ident,
         collation: Option<&ObjectName>,
     ) -> Result<(), SqlError> {
@@ -296,8 +320,16 @@ impl Draft {
             | Rule::Domain { .. } => true,
         });
         if let Some(name) = collation {
-            let declared = column_collation(at, &self.table.columns[at].ty, name)?;
+            let declared = column_collation(catalog, at, &self.table.columns[at].ty, name)?;
             self.rules.extend(declared);
+        }
+        let order = |rules| {
+            let name = catalog::collation::collation_of(rules, at)
+                .or(catalog.default_collation_of(self.item.id));
+            name.filter(|name| !crate::types::collation::is_by_bytes(name))
+        };
+        if order(&self.rules) != order(catalog.rules.of(self.item.id)) {
+            self.change_order(catalog, at)?;
         }
         Ok(())
     }

@@ -150,7 +150,7 @@ impl RowRules {
         let (mut generated, mut checks, mut domains) = (vec![], vec![], vec![]);
         let computed = generated_columns(catalog, table);
         if !rules.is_empty() {
-            let scope = desc_scope(&desc, None, &table.name);
+            let scope = desc_scope(&desc, None, &table.name).collated_like(table.id);
             stored_planner(catalog, table.id, |planner| {
                 for rule in rules {
                     match rule {

@@ -123,7 +123,8 @@ fn scope(item: &Item) -> Scope {
     desc.types
         .iter_mut()
         .for_each(|column| column.nullable = true);
-    desc_scope(&desc, None, "old").concat(desc_scope(&desc, None, "new"))
+    let version = |name| desc_scope(&desc, None, name).collated_like(item.id);
+    version("old").concat(version("new"))
 }
 
 fn boolean(planner: &QueryContext<'_>, expr: &Expr, scope: &Scope) -> Result<HirScalar> {

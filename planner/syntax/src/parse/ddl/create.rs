@@ -80,8 +80,9 @@ pub(super) fn create(parser: &mut StatementParser<'_>) -> Parse<Statement> {
             parser.expect("DATABASE")?;
             let if_not_exists = parser.accept(&["IF", "NOT", "EXISTS"]);
             let name = parser.ident()?;
-            let (mut owner, mut template) = (None, None);
-            if let Some(option) = database_options(parser, &mut owner, &mut template)? {
+            let (mut owner, mut template, mut locale) = (None, None, DatabaseLocale::default());
+            if let Some(option) = database_options(parser, &mut owner, &mut template, &mut locale)?
+            {
                 return Ok(parse::unsupported(
                     parser,
                     &format!("a database with this {option} option"),
@@ -91,6 +92,7 @@ pub(super) fn create(parser: &mut StatementParser<'_>) -> Parse<Statement> {
                 name,
                 owner,
                 template,
+                collation: locale.collation(),
                 if_not_exists,
             })
         }
@@ -130,12 +132,40 @@ fn create_extension(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     }))
 }
 
+/// The options of CREATE DATABASE that choose its collation.
+#[derive(Default)]
+struct DatabaseLocale {
+    locale: Option<String>,
+    lc_collate: Option<String>,
+    icu_locale: Option<String>,
+    is_icu: bool,
+}
+
+impl DatabaseLocale {
+    fn collation(self) -> Option<String> {
+        if self.is_icu {
+            let locale = self.icu_locale.or(self.locale)?;
+            return Some(format!(
+                "{}-x-icu",
+                locale.split('.').next()?.replace('_', "-")
+            ));
+        }
+        let name = self.lc_collate.or(self.locale)?;
+        let is_by_bytes = matches!(
+            name.to_lowercase().as_str(),
+            "c" | "posix" | "c.utf8" | "c.utf-8"
+        );
+        Some(if is_by_bytes { "C".to_owned() } else { name })
+    }
+}
+
 /// Passes over options that say what is so anyway, or that nothing depends on yet; returns the
 /// first other one.
 fn database_options(
     parser: &mut StatementParser<'_>,
     owner: &mut Option<Ident>,
     template: &mut Option<String>,
+    locale: &mut DatabaseLocale,
 ) -> Parse<Option<String>> {
     parser.accept(&["WITH"]);
     while let Some(option) = parser.word(0) {
@@ -154,20 +184,25 @@ fn database_options(
                 .transpose()?;
             continue;
         }
-        let value = setting_value(parser)?.to_lowercase();
+        let written = setting_value(parser)?;
+        let value = written.to_lowercase();
+        let given = (value != "default").then_some(written);
+        match option.as_str() {
+            "LOCALE" => locale.locale = given,
+            "LC_COLLATE" => locale.lc_collate = given,
+            "ICU_LOCALE" => locale.icu_locale = given,
+            "LOCALE_PROVIDER" => locale.is_icu = value == "icu",
+            _ => {}
+        }
         let is_so = match option.as_str() {
-            "STRATEGY" | "TABLESPACE" => true,
+            "STRATEGY" | "TABLESPACE" | "LOCALE" | "LC_COLLATE" | "ICU_LOCALE" => true,
+            // Upper and lower case are those of Unicode in every locale.
+            "LC_CTYPE" => true,
             "CONNECTION" => value == "-1",
             "ALLOW_CONNECTIONS" => matches!(value.as_str(), "true" | "on" | "1"),
             "IS_TEMPLATE" => matches!(value.as_str(), "false" | "off" | "0"),
-            "LOCALE_PROVIDER" => matches!(value.as_str(), "libc" | "default"),
+            "LOCALE_PROVIDER" => matches!(value.as_str(), "libc" | "icu" | "default"),
             "ENCODING" => matches!(value.as_str(), "utf8" | "utf-8" | "unicode" | "default"),
-            "LOCALE" | "LC_COLLATE" | "LC_CTYPE" => {
-                matches!(
-                    value.as_str(),
-                    "c" | "posix" | "c.utf8" | "c.utf-8" | "default"
-                )
-            }
             _ => false,
         };
         if !is_so {

@@ -71,7 +71,7 @@ fn attribute(parser: &mut StatementParser<'_>) -> Parse<Attribute> {
 
 fn attribute_type(parser: &mut StatementParser<'_>, name: Ident) -> Parse<Attribute> {
     let data_type = parser.sql(|p| p.parse_data_type())?;
-    // All collations compare by bytes.
+    // A field has no collation of its own.
     if parser.accept(&["COLLATE"]) {
         parser.object_name()?;
     }
