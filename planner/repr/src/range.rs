@@ -197,7 +197,7 @@ impl<'a> RangeRef<'a> {
 pub struct MultirangeRef<'a>(pub(crate) RecordRef<'a>);
 
 impl<'a> MultirangeRef<'a> {
-    /// Its ranges, in ascending order.
+    /// The ranges of the multirange, in ascending order.
     pub fn ranges(self) -> DatumIter<'a> {
         self.0.iter()
     }
