@@ -62,7 +62,7 @@ pub use json::JsonbRef;
 pub use level::{Feature, Level};
 pub use network::Network;
 pub use numeric::{Decimal, Numeric, NumericError};
-pub use order::{byte_prefix, order_prefix, prefix_is_exact};
+pub use order::{byte_prefix, compare_bytes, order_prefix, prefix_is_exact};
 pub use relation::{ColumnOrigin, ColumnType, RelationDesc};
 pub use row::{
     BLOCK_ROWS, DatumIter, DatumSink, Row, RowBlock, RowList, RowPacker, RowRef, ScannedBlock,

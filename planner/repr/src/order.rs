@@ -72,20 +72,61 @@ fn of_bytes(bytes: &[u8]) -> u64 {
 /// The first 16 bytes, padded with zeros. If these numbers differ, the byte strings have their order.
 #[inline]
 pub fn byte_prefix(bytes: &[u8]) -> u128 {
-    match bytes.first_chunk() {
-        Some(first) => u128::from_be_bytes(*first),
-        None => {
-            let mut padded = [0; 16];
-            padded[..bytes.len()].copy_from_slice(bytes);
-            u128::from_be_bytes(padded)
-        }
+    // A short string is read as two pieces that overlap, which is several times as fast as a copy of any length.
+    let both = |first: u64, last: u64, width: usize| {
+        u128::from(first) << (8 * (16 - width)) | u128::from(last) << (8 * (16 - bytes.len()))
+    };
+    if let Some(first) = bytes.first_chunk() {
+        u128::from_be_bytes(*first)
+    } else if let Some((first, last)) = bytes.first_chunk().zip(bytes.last_chunk()) {
+        both(u64::from_be_bytes(*first), u64::from_be_bytes(*last), 8)
+    } else if let Some((first, last)) = bytes.first_chunk().zip(bytes.last_chunk()) {
+        both(
+            u32::from_be_bytes(*first).into(),
+            u32::from_be_bytes(*last).into(),
+            4,
+        )
+    } else {
+        bytes
+            .iter()
+            .zip([120, 112, 104])
+            .fold(0, |all, (byte, shift)| all | u128::from(*byte) << shift)
     }
+}
+
+/// The order of two byte strings. Short ones are compared without a call of the C library.
+#[inline]
+pub fn compare_bytes(a: &[u8], b: &[u8]) -> std::cmp::Ordering {
+    if a.len().max(b.len()) > size_of::<u128>() {
+        return a.cmp(b);
+    }
+    (byte_prefix(a), a.len()).cmp(&(byte_prefix(b), b.len()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::{Date, Uuid};
+
+    #[test]
+    fn byte_strings_of_any_length_keep_their_order() {
+        let patterns = [
+            [0; 20],
+            [255; 20],
+            std::array::from_fn(|at| at as u8),
+            std::array::from_fn(|at| !(at as u8)),
+        ];
+        let all = Vec::from_iter(
+            patterns
+                .iter()
+                .flat_map(|bytes| (0..=20).map(|length| &bytes[..length])),
+        );
+        for a in &all {
+            let padded = std::array::from_fn(|at| a.get(at).copied().unwrap_or(0));
+            assert_eq!(byte_prefix(a), u128::from_be_bytes(padded));
+            assert!(all.iter().all(|b| compare_bytes(a, b) == a.cmp(b)));
+        }
+    }
 
     #[test]
     fn numbers_order_like_their_values() {

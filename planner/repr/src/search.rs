@@ -47,8 +47,8 @@ fn check_lexeme(text: &str) -> Result<(), SqlError> {
 
 fn is_lexeme(bytes: &[u8]) -> bool {
     (1..=LEXEME_BYTES_MAX).contains(&bytes.len())
-        && !bytes.contains(&0)
-        && str::from_utf8(bytes).is_ok()
+        // Most lexemes are short and ASCII, for which one loop takes less time than two calls.
+        && (bytes.iter().all(|byte| (1..0x80).contains(byte)) || !bytes.contains(&0) && str::from_utf8(bytes).is_ok())
 }
 
 /// The checksum by which PostgreSQL orders the operands of queries, and abbreviates trigrams. It is the

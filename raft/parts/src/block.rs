@@ -8,14 +8,19 @@
 //! are little-endian. The CRC starts from a hash of the part's id and the block's offset, so a block
 //! is invalid in any other place.
 
+mod directory;
+
+use std::cmp::Ordering;
 use std::ops::Range;
+use std::sync::OnceLock;
 
 use fault_injection::Bug;
-use repr::byte_prefix;
 use repr::{Diff, Timestamp};
+use repr::{byte_prefix, compare_bytes};
 
 use crate::part::FORMAT;
 use crate::{Extent, KeyRange, Part, PartId, Result, damaged};
+use directory::Directory;
 
 /// LZ4 cannot compress by more.
 const RATIO_MAX: usize = 256;
@@ -33,6 +38,8 @@ pub struct Entry<'a> {
 pub struct Block {
     bytes: Vec<u8>,
     slots: Vec<Slot>,
+    /// Only a block that was read from a part has one. The first search fills it.
+    directory: Option<OnceLock<Directory>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -61,7 +68,11 @@ impl Block {
     }
 
     pub fn heap_bytes(&self) -> usize {
-        self.bytes.len() + size_of_val(&*self.slots)
+        let directory = self
+            .directory
+            .as_ref()
+            .map_or(0, |_| self.len() * Directory::ENTRY_BYTES);
+        self.bytes.len() + size_of_val(&*self.slots) + directory
     }
 
     pub(crate) fn data_bytes(&self) -> usize {
@@ -130,8 +141,28 @@ impl Block {
 
     /// The first entry whose key is not less than this one.
     pub(crate) fn seek(&self, key: &[u8]) -> usize {
-        self.slots
-            .partition_point(|slot| slot.pair(&self.bytes).0 < key)
+        let directory = self
+            .directory
+            .as_ref()
+            .map(|directory| directory.get_or_init(|| Directory::new(self)));
+        let among = directory.map_or(0..self.len(), |directory| directory.candidates(key));
+        among.start
+            + self.slots[among]
+                .partition_point(|slot| compare_bytes(slot.pair(&self.bytes).0, key).is_lt())
+    }
+
+    /// The first of these entries that is not less than a key and a value. It is searched from their start.
+    #[inline]
+    pub(crate) fn gallop(&self, among: Range<usize>, pair: (&[u8], &[u8])) -> usize {
+        let is_less = |slot: &Slot| compare_pairs(slot.pair(&self.bytes), pair).is_lt();
+        let (slots, mut passed, mut step) = (&self.slots[among.clone()], 0, 1);
+        while slots.get(passed + step - 1).is_some_and(is_less) {
+            passed += step;
+            step *= 2;
+        }
+        among.start
+            + passed
+            + slots[passed..slots.len().min(passed + step - 1)].partition_point(is_less)
     }
 
     /// Whether the block has both a lesser and a greater key.
@@ -140,14 +171,20 @@ impl Block {
     }
 
     pub fn within(&self, range: &KeyRange) -> Range<usize> {
-        let end = range.end.as_ref().map_or(self.len(), |end| self.seek(end));
-        self.seek(&range.start).min(end)..end
+        // A scan passes most blocks whole, which needs no directory.
+        let seek = |key: &[u8]| match self.slots.first().zip(self.slots.last()) {
+            Some((_, last)) if last.pair(&self.bytes).0 < key => self.len(),
+            Some((first, _)) if first.pair(&self.bytes).0 < key => self.seek(key),
+            _ => 0,
+        };
+        let end = range.end.as_deref().map_or(self.len(), seek);
+        seek(&range.start).min(end)..end
     }
 
     pub fn find<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = Entry<'a>> {
         (self.seek(key)..self.len())
             .map(|at| self.entry(at))
-            .take_while(move |entry| entry.key == key)
+            .take_while(move |entry| compare_bytes(entry.key, key).is_eq())
     }
 
     /// Appends the stored form of entries that were pushed in order, and clears the block.
@@ -203,8 +240,17 @@ impl Block {
                 diff: unzigzag(diff),
             });
         }
-        (end == data && !slots.is_empty()).then_some(Block { bytes, slots })
+        (end == data && !slots.is_empty()).then_some(Block {
+            bytes,
+            slots,
+            directory: Some(OnceLock::new()),
+        })
     }
+}
+
+#[inline]
+pub(crate) fn compare_pairs(a: (&[u8], &[u8]), b: (&[u8], &[u8])) -> Ordering {
+    compare_bytes(a.0, b.0).then_with(|| compare_bytes(a.1, b.1))
 }
 
 fn crc(id: PartId, offset: u32, bytes: &[u8]) -> u32 {
@@ -226,7 +272,7 @@ fn unzigzag(number: u64) -> i64 {
 }
 
 #[inline]
-fn put_varint(mut number: u64, out: &mut Vec<u8>) {
+pub(crate) fn put_varint(mut number: u64, out: &mut Vec<u8>) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
         number >>= 7;
@@ -247,7 +293,7 @@ fn take_numbers(bytes: &mut &[u8]) -> Option<[u64; 4]> {
 }
 
 #[inline]
-fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
+pub(crate) fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
     let (mut number, mut shift) = (0, 0);
     loop {
         let byte = *bytes.split_off_first()?;

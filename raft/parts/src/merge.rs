@@ -11,6 +11,7 @@ use std::sync::Arc;
 use repr::byte_prefix;
 use repr::{Diff, Timestamp};
 
+use crate::block::compare_pairs;
 use crate::read::Blocks;
 use crate::{Block, Caching, KeyRange, Result, Run, Store};
 
@@ -138,11 +139,9 @@ impl Input {
 
     #[inline]
     fn compare(&self, other: &Input) -> Ordering {
-        self.prefix.cmp(&other.prefix).then_with(|| {
-            self.block
-                .pair(self.head)
-                .cmp(&other.block.pair(other.head))
-        })
+        self.prefix
+            .cmp(&other.prefix)
+            .then_with(|| compare_pairs(self.block.pair(self.head), other.block.pair(other.head)))
     }
 }
 
@@ -207,6 +206,40 @@ impl Merge {
         skipped.inspect_err(|error| self.failure = Some(error.clone()))
     }
 
+    /// The count of one key and value. Passes all entries up to them, so the scan must go forwards, and the pairs of
+    /// successive calls must ascend.
+    pub fn count_of(&mut self, pair: (&[u8], &[u8])) -> Result<Diff> {
+        if let Some(failure) = &self.failure {
+            return Err(failure.clone());
+        }
+        let is_there = self
+            .skip_before(pair)
+            .inspect_err(|error| self.failure = Some(error.clone()))?;
+        Ok(if is_there && self.advance()? {
+            self.group().count()
+        } else {
+            0
+        })
+    }
+
+    /// Returns whether the next entry has the key and the value.
+    fn skip_before(&mut self, pair: (&[u8], &[u8])) -> Result<bool> {
+        while let Some(number) = self.unopened.next() {
+            self.step(number)?;
+        }
+        while let Some(&number) = self.order.last() {
+            let input = &mut self.inputs[number];
+            let order = compare_pairs(input.block.pair(input.head), pair);
+            if order.is_ge() {
+                return Ok(order.is_eq());
+            }
+            input.left.start = input.block.gallop(input.left.clone(), pair);
+            self.order.pop();
+            self.step(number)?;
+        }
+        Ok(false)
+    }
+
     /// Moves to the next group, which may have no updates. Returns false at the end.
     #[inline]
     pub fn advance(&mut self) -> Result<bool> {
@@ -265,7 +298,11 @@ impl Merge {
             let is_same = |next: &&usize| {
                 let next = &self.inputs[**next];
                 next.prefix == prefix
-                    && next.block.pair(next.head) == (self.group().key, self.group().value)
+                    && compare_pairs(
+                        next.block.pair(next.head),
+                        (self.group().key, self.group().value),
+                    )
+                    .is_eq()
             };
             let Some(&next) = self.order.last().filter(is_same) else {
                 break;

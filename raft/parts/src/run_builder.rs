@@ -77,12 +77,20 @@ impl RunBuilder {
         self.spill()?;
         drop(self.buffer);
         self.runs.push(self.writer.finish()?);
-        let fan_in = (self.store.sizes().sort_bytes / self.entry_bytes_max).clamp(2, FAN_IN);
-        while self.runs.len() > 1 {
-            let inputs = self.runs.drain(..fan_in.min(self.runs.len())).collect();
-            self.runs
-                .push(Compaction::new(&self.store, inputs, 0).finish()?);
-        }
-        Ok(self.runs.pop().unwrap_or_default())
+        merged(&self.store, self.runs, self.entry_bytes_max)
     }
+}
+
+/// One run with the entries of all these, of which none has more than `entry_bytes_max`.
+pub(crate) fn merged(
+    store: &Arc<dyn Store>,
+    mut runs: Vec<Run>,
+    entry_bytes_max: usize,
+) -> Result<Run> {
+    let fan_in = (store.sizes().sort_bytes / entry_bytes_max).clamp(2, FAN_IN);
+    while runs.len() > 1 {
+        let inputs = runs.drain(..fan_in.min(runs.len())).collect();
+        runs.push(Compaction::new(store, inputs, 0).finish()?);
+    }
+    Ok(runs.pop().unwrap_or_default())
 }

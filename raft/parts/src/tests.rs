@@ -1,6 +1,6 @@
 //! Compares sorts, searches and merges with a map.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proptest::collection::vec;
@@ -97,6 +97,11 @@ proptest! {
         let mut found = 0;
         runs.iter().for_each(|run| find(&*store, run, &start, &mut |entry| found += entry.diff).unwrap());
         assert_eq!(found, all.iter().filter(|(entry, _)| entry.0 == start).map(|(_, diff)| diff).sum::<i64>());
+        let mut skipping = Merge::new(&store, &runs, &[], Scan::at(4));
+        let content = BTreeMap::from_iter(model(&all, &Scan::at(4)).into_iter().map(|((key, value, _), diff)| ((key, value), diff)));
+        for pair in BTreeSet::from_iter(all.iter().step_by(7).flat_map(|((key, value, _), _)| [(key.clone(), value.clone()), (key.clone(), vec![9])])) {
+            assert_eq!(skipping.count_of((&pair.0, &pair.1)).unwrap(), content.get(&pair).copied().unwrap_or(0));
+        }
         let splits = split_keys(&*store, runs.iter(), 5).unwrap();
         assert!(splits.len() < 5 && splits.is_sorted_by(|a, b| a < b));
 
@@ -107,6 +112,24 @@ proptest! {
             assert_eq!(read(&store, &compaction.runs(), scan.clone()).unwrap(), model(&all, &scan));
             assert_eq!(compaction.runs().iter().map(Run::sums).sum::<Sums>(), sums);
         }
+    }
+
+    #[test]
+    fn postings_have_an_entry_for_each_key_of_a_value(
+        mut values in vec((vec(0u8..3, 0..4), proptest::collection::btree_set(0u32..12, 0..6), 0u64..3, prop_oneof![Just(-1i64), Just(1)]), 0..300),
+        (are_sorted, buffer_bytes) in (any::<bool>(), prop_oneof![Just(2000), Just(1 << 20)]),
+    ) {
+        if are_sorted {
+            values.sort();
+        }
+        let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
+        let (mut builder, mut all) = (PostingsBuilder::new(&store, buffer_bytes), vec![]);
+        for (value, keys, time, diff) in values {
+            let keys = Vec::from_iter(keys.into_iter().map(|key| key << (key * 2)));
+            builder.push(&keys, &value, time, diff).unwrap();
+            all.extend(keys.iter().map(|key| ((key.to_be_bytes().to_vec(), value.clone(), time), diff)));
+        }
+        assert_eq!(read(&store, &[builder.finish().unwrap()], Scan::all()).unwrap(), model(&all, &Scan::all()));
     }
 }
 

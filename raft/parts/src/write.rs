@@ -1,5 +1,6 @@
 //! Writes sorted entries into parts.
 
+use std::cmp::Ordering;
 use std::mem::take;
 use std::sync::Arc;
 
@@ -56,7 +57,9 @@ impl RunWriter {
             updates,
         } = group;
         for &(time, diff) in updates {
-            let order = self.last_key().cmp(&Some(key));
+            let order = self
+                .last_key()
+                .map_or(Ordering::Less, |last| repr::compare_bytes(last, key));
             assert!(order.is_le(), "keys are written in order");
             let open = match &mut self.open {
                 Some(open) => open,
@@ -71,7 +74,9 @@ impl RunWriter {
                 },
                 order.is_eq(),
             );
-            key.clone_into(self.last_key.get_or_insert_default());
+            if order.is_lt() {
+                key.clone_into(self.last_key.get_or_insert_default());
+            }
             if open.data.data_bytes() >= self.sizes.block_bytes
                 || open.data.len() >= BLOCK_ENTRIES_MAX
             {

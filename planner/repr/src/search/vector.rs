@@ -135,7 +135,7 @@ impl<'a> TsVectorRef<'a> {
         for at in 0..directory.len() {
             let lexeme = vector.entry(at).ok_or("tsvector has a wrong offset")?;
             let numbers = lexeme.positions().map(Position::number);
-            if !is_lexeme(lexeme.text) || lexeme.text <= last {
+            if !is_lexeme(lexeme.text) || crate::compare_bytes(lexeme.text, last).is_le() {
                 return Err("tsvector has a wrong lexeme");
             }
             if numbers.len() > POSITIONS_MAX

@@ -75,10 +75,9 @@ impl Terms {
             Datum::Array(array) => self.push_array(array),
             Datum::Jsonb(json) => self.push_document(json, Keys::All),
             Datum::TsVector(vector) => vector.iter().try_for_each(|lexeme| {
-                self.terms.extend([
-                    *prefix_terms(lexeme.text()).start(),
-                    lexeme_term(lexeme.text()),
-                ]);
+                let text = lexeme.text();
+                self.terms.push(*prefix_terms(text).start());
+                self.terms.extend(hash_term(text));
                 self.count_part()
             }),
             Datum::String(text) => self.push_trigrams(text),
@@ -201,10 +200,12 @@ fn prefix_terms(text: &str) -> TermRange {
 }
 
 fn lexeme_term(text: &str) -> Term {
-    match text.len() < PREFIX_CHARS as usize && text.is_ascii() {
-        true => *prefix_terms(text).start(),
-        false => {
-            (xxh3_64_with_seed(text.as_bytes(), ROOT) as Term & !PREFIX_MARK).max(OVERSIZED + 1)
-        }
-    }
+    hash_term(text).unwrap_or_else(|| *prefix_terms(text).start())
+}
+
+/// `None` for a lexeme that its prefix term tells apart.
+fn hash_term(text: &str) -> Option<Term> {
+    let hash =
+        || (xxh3_64_with_seed(text.as_bytes(), ROOT) as Term & !PREFIX_MARK).max(OVERSIZED + 1);
+    (text.len() >= PREFIX_CHARS as usize || !text.is_ascii()).then(hash)
 }

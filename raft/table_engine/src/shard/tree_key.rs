@@ -302,6 +302,18 @@ impl Projection {
         (self.key.entry_key(row, &mut buffers.key)).map_or(Ok(()), push)
     }
 
+    /// For an inverted tree: the keys of a stored row's entries, and their value.
+    pub fn postings<'a>(
+        &self,
+        row: RowRef<'a>,
+        buffers: &'a mut EntryBuffers,
+    ) -> (&'a [Term], &'a [u8]) {
+        (
+            self.key.terms(row, &mut buffers.key),
+            self.value(row, &mut buffers.value),
+        )
+    }
+
     /// The value of a stored row's entries.
     #[inline]
     pub fn value<'a>(&self, row: RowRef<'a>, buffer: &'a mut Vec<u8>) -> &'a [u8] {

@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use parts::{Merge, Result, Run, RunBuilder, Scan, Store};
+use parts::{Merge, PostingsBuilder, Result, Run, RunBuilder, Scan, Store};
 use repr::{Diff, RowRef, Timestamp};
 
 use super::{Table, as_row};
@@ -15,44 +15,86 @@ use crate::shard::{EntryBuffers, Forest, Projection, Shard, Tree, TreeKey};
 
 /// Turns updates of stored rows, in any order, into one run for each tree.
 pub struct ForestWriter {
-    trees: Vec<(Projection, RunBuilder)>,
+    trees: Vec<TreeWriter>,
+}
+
+/// The same for one tree.
+struct TreeWriter {
+    projection: Projection,
+    builder: Builder,
     buffers: EntryBuffers,
+}
+
+enum Builder {
+    Entries(Box<RunBuilder>),
+    Postings(PostingsBuilder),
+}
+
+impl TreeWriter {
+    fn new(store: &Arc<dyn Store>, projection: Projection, buffer_bytes: usize) -> TreeWriter {
+        let builder = match projection.key.is_inverted() {
+            true => Builder::Postings(PostingsBuilder::new(store, buffer_bytes)),
+            false => Builder::Entries(Box::new(RunBuilder::new(store, buffer_bytes))),
+        };
+        TreeWriter {
+            projection,
+            builder,
+            buffers: EntryBuffers::default(),
+        }
+    }
+
+    #[inline]
+    fn push(&mut self, row: RowRef<'_>, time: Timestamp, diff: Diff) -> Result<()> {
+        match &mut self.builder {
+            Builder::Entries(builder) => {
+                self.projection
+                    .entries((row, time, diff), &mut self.buffers, |entry| {
+                        builder.push(entry)
+                    })
+            }
+            Builder::Postings(builder) => {
+                let (terms, value) = self.projection.postings(row, &mut self.buffers);
+                builder.push(terms, value, time, diff)
+            }
+        }
+    }
+
+    fn finish(self) -> Result<Run> {
+        match self.builder {
+            Builder::Entries(builder) => builder.finish(),
+            Builder::Postings(builder) => builder.finish(),
+        }
+    }
 }
 
 impl ForestWriter {
     /// The first key is that of the row tree.
     pub fn new(store: &Arc<dyn Store>, keys: &[TreeKey]) -> ForestWriter {
         let tree = |key| {
-            (
+            TreeWriter::new(
+                store,
                 Projection::new(key, &keys[0]),
-                RunBuilder::new(store, store.sizes().sort_bytes / keys.len()),
+                store.sizes().sort_bytes / keys.len(),
             )
         };
         ForestWriter {
             trees: keys.iter().map(tree).collect(),
-            buffers: Default::default(),
         }
     }
 
     pub fn push(&mut self, row: RowRef<'_>, time: Timestamp, diff: Diff) -> Result<()> {
-        let mut trees = self.trees.iter_mut();
-        trees.try_for_each(|(projection, sorter)| {
-            projection.entries((row, time, diff), &mut self.buffers, |entry| {
-                sorter.push(entry)
-            })
-        })
+        self.trees
+            .iter_mut()
+            .try_for_each(|tree| tree.push(row, time, diff))
     }
 
     pub fn finish(self) -> Result<Forest> {
-        let trees = self
-            .trees
-            .into_iter()
-            .map(|(Projection { key, .. }, sorter)| {
-                Ok(Tree {
-                    key,
-                    runs: Vec::from_iter(Some(sorter.finish()?).filter(|run| !run.is_empty())),
-                })
-            });
+        let trees = self.trees.into_iter().map(|tree| {
+            Ok(Tree {
+                key: tree.projection.key.clone(),
+                runs: Vec::from_iter(Some(tree.finish()?).filter(|run| !run.is_empty())),
+            })
+        });
         Ok(Forest {
             trees: trees.collect::<Result<_>>()?,
         })
@@ -105,19 +147,15 @@ impl DerivedRuns {
 
 fn derive(store: &Arc<dyn Store>, rows: &Run, projection: &Projection) -> Result<Run> {
     let mut rows = Merge::new(store, std::slice::from_ref(rows), &[], Scan::all());
-    let (mut sorter, mut buffers) = (
-        RunBuilder::new(store, store.sizes().sort_bytes),
-        Default::default(),
-    );
+    let mut writer = TreeWriter::new(store, projection.clone(), store.sizes().sort_bytes);
     while let Some(group) = rows.next_group()? {
         let row = as_row(group.value)?;
-        for (time, diff) in group.updates {
-            projection.entries((row, *time, *diff), &mut buffers, |entry| {
-                sorter.push(entry)
-            })?;
-        }
+        group
+            .updates
+            .iter()
+            .try_for_each(|(time, diff)| writer.push(row, *time, *diff))?;
     }
-    sorter.finish()
+    writer.finish()
 }
 
 fn derive_all(

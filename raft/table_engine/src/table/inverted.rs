@@ -6,9 +6,7 @@
 //!
 //! The terms are read one after another. A row with several of them is returned for the least one,
 //! so a search remembers no rows. The entries of one term are in the order of their row keys, so its
-//! filters are read alongside, as in a merge join.
-
-use std::cmp::Ordering;
+//! filters are read alongside, as in a merge join that skips.
 
 use parts::{KeyRange, Merge, Result, Run, Scan};
 use repr::{Diff, RowPacker, RowRef, Timestamp};
@@ -19,6 +17,9 @@ use crate::shard::{
     InvertedBatches, KeepRunning, KeyBuffers, Projection, ROW_KEY_BYTES_MAX, Search, SearchTerms,
     Shard, Term, TermRange, TreeKey,
 };
+
+/// Asking whether the query still waits reads the clock, which takes longer than passing an entry.
+const ENTRIES_PER_CHECK: usize = 64;
 
 type Visitor<'a> = &'a mut dyn FnMut(RowRef<'_>, Diff) -> bool;
 
@@ -97,6 +98,11 @@ impl InvertedIndex {
                 .get(first)
                 .is_some_and(|range| range.contains(term))
         };
+        // No row can come twice, so the terms of the rows need not be computed.
+        let is_one_term = match terms.ranges() {
+            [oversized, only] => only.start() == only.end() && self.count(oversized)? == 0,
+            _ => false,
+        };
         for range in terms.ranges() {
             let mut entries = self.entries(tree, range, go_on);
             let mut filters = self.filters(tree, &terms, range, go_on)?;
@@ -104,14 +110,20 @@ impl InvertedIndex {
             if !go_on() {
                 return Ok(());
             }
+            let mut passed = 0usize;
             while let Some(entry) = entries.next_group()? {
-                if !go_on() {
+                let is_candidate = all_have(&mut filters, entry.value)?;
+                passed += 1;
+                if (is_candidate || passed.is_multiple_of(ENTRIES_PER_CHECK)) && !go_on() {
                     return Ok(());
                 }
-                if !all_have(&mut filters, entry.value)? {
+                if !is_candidate {
                     continue;
                 }
-                let mut see_once = |row: RowRef<'_>, diff| {
+                let mut see_once = |row: RowRef<'_>, diff, is_alone| {
+                    if is_one_term && is_alone {
+                        return see(row, diff);
+                    }
                     let least = tree
                         .projection
                         .key
@@ -135,13 +147,16 @@ impl InvertedIndex {
         terms: &SearchTerms,
         range: &TermRange,
         go_on: KeepRunning<'_>,
-    ) -> Result<Vec<TermCursor>> {
+    ) -> Result<Vec<Filter>> {
         let term = *range.start();
         if term != *range.end() || terms.filters(term, u64::MAX).next().is_none() {
             return Ok(vec![]);
         }
-        let open = |filter| TermCursor::new(self.entries(tree, &(filter..=filter), go_on));
-        terms.filters(term, self.count(range)?).map(open).collect()
+        let open = |term| Filter {
+            term,
+            entries: self.entries(tree, &(term..=term), go_on),
+        };
+        Ok(terms.filters(term, self.count(range)?).map(open).collect())
     }
 
     /// How many entries the terms have, old versions included.
@@ -188,11 +203,17 @@ impl InvertedIndex {
 
 impl InvertedTree {
     /// Calls `see` with the stored rows that the value of an entry stands for. Returns false as soon
-    /// as `see` does.
-    fn fetch(&self, row_key: &[u8], ts: Timestamp, see: Visitor<'_>) -> Result<bool> {
+    /// as `see` does. Its last argument says that no other row has the key, so the entry is that of this row.
+    fn fetch(
+        &self,
+        row_key: &[u8],
+        ts: Timestamp,
+        see: &mut dyn FnMut(RowRef<'_>, Diff, bool) -> bool,
+    ) -> Result<bool> {
         if row_key.len() < ROW_KEY_BYTES_MAX {
-            for (row, diff) in self.rows.values(row_key, ts)? {
-                if !see(as_row(&row)?, diff) {
+            let rows = self.rows.values(row_key, ts)?;
+            for (row, diff) in &rows {
+                if !see(as_row(row)?, *diff, rows.len() == 1) {
                     return Ok(false);
                 }
             }
@@ -203,7 +224,7 @@ impl InvertedTree {
             ..Scan::at(ts)
         });
         while let Some(group) = rows.next_group()? {
-            if !see(as_row(group.value)?, group.count()) {
+            if !see(as_row(group.value)?, group.count(), false) {
                 return Ok(false);
             }
         }
@@ -211,36 +232,16 @@ impl InvertedTree {
     }
 }
 
-/// A position among the entries of one term.
-struct TermCursor {
+/// The entries of a term that every matching row has.
+struct Filter {
+    term: Term,
     entries: Merge,
-    has_entry: bool,
 }
 
-impl TermCursor {
-    fn new(mut entries: Merge) -> Result<TermCursor> {
-        Ok(TermCursor {
-            has_entry: entries.advance()?,
-            entries,
-        })
-    }
-
-    /// Whether a row with this key has the term. The keys of successive calls must ascend.
-    fn has(&mut self, row_key: &[u8]) -> Result<bool> {
-        while self.has_entry {
-            let group = self.entries.group();
-            match group.value.cmp(row_key) {
-                Ordering::Less => self.has_entry = self.entries.advance()?,
-                order => return Ok(order.is_eq() && !group.updates.is_empty()),
-            }
-        }
-        Ok(false)
-    }
-}
-
-fn all_have(filters: &mut [TermCursor], row_key: &[u8]) -> Result<bool> {
-    for filter in filters {
-        if !filter.has(row_key)? {
+/// Whether a row with this key has all terms. The keys of successive calls must ascend.
+fn all_have(filters: &mut [Filter], row_key: &[u8]) -> Result<bool> {
+    for Filter { term, entries } in filters {
+        if entries.count_of((&term.to_be_bytes(), row_key))? == 0 {
             return Ok(false);
         }
     }
