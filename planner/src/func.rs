@@ -6,6 +6,7 @@
 
 mod aggregate;
 pub(crate) mod citext;
+pub(crate) mod configuration;
 pub mod json;
 mod operator;
 pub(crate) mod range;
@@ -24,11 +25,9 @@ pub use resolve::{Candidate, Choice, select};
 pub use window::{is_window_function, plan_window_function};
 
 use crate::hir::HirScalar;
-use crate::query::expr::record;
-use crate::query::inline::result::{fields, is_null, null_if};
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::{Coercer, Typed};
-use crate::types::collation::{Collation, Collations};
+use crate::types::collation::Collations;
 use crate::types::equality::check_equality;
 use crate::types::missing::unsupported_function;
 use plan::scalar::Unmaterializable;
@@ -249,9 +248,12 @@ pub fn build(
     if let Some(condition) = range::containing_now(signature.func, &coerced, &types) {
         return Ok(Typed::bool(condition));
     }
-    text_search::complete(signature, &mut coerced);
+    text_search::complete(coercer.session, signature, &mut coerced);
     let expr = cast::call(signature.func, coerced, ret.clone())?;
-    Ok(Typed::new(expr, ret))
+    Ok(Typed::new(
+        configuration::with_mapping(coercer.session, expr),
+        ret,
+    ))
 }
 
 /// Whether this names a time zone whose offset does not depend on the date.
@@ -284,24 +286,6 @@ pub(crate) fn as_padded_array(coercer: &Coercer<'_>, value: Typed) -> Result<Typ
 pub(crate) fn sort_key(collations: Collations<'_>, value: Typed) -> Result<Typed, SqlError> {
     if let Some(order) = collations.order_of(&value)? {
         return Ok(order.key(value));
-    }
-    if matches!(value.collation, Collation::OfFields(_)) {
-        let fields = fields(&value)?;
-        let keys = fields
-            .iter()
-            .map(|field| sort_key(collations, field.clone()));
-        let keys = keys.collect::<Result<Vec<_>, _>>()?;
-        if keys
-            .iter()
-            .zip(&fields)
-            .any(|(key, field)| key.ty != field.ty)
-        {
-            let key = record(keys)?;
-            return Ok(Typed::new(
-                null_if(is_null(value.expr), key.expr, &key.ty),
-                key.ty,
-            ));
-        }
     }
     Ok(
         match value

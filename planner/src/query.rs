@@ -25,7 +25,7 @@ use crate::session::SessionView;
 use crate::statement::stages::check_later_branches;
 use crate::types::cast::CastContext;
 use crate::types::coerce::{Coercer, LiteralRewrite, Typed};
-use crate::types::collation::{Collation, Collations};
+use crate::types::collation::Collations;
 use function::window::Windows;
 use mentions::Mentions;
 use plan::Finishing;
@@ -75,8 +75,7 @@ pub struct QueryContext<'a> {
     keeps_order: Cell<bool>,
     /// The statement takes the first rows of its query, or writes them in their order.
     root_keeps_order: Cell<bool>,
-    /// The collations of the operands so far of the expression that is being planned.
-    operand_collations: RefCell<Vec<Collation>>,
+    inherited: RefCell<expr::inherited::Inherited>,
     view_orders: order::view_order::ViewOrders,
     locking: RefCell<select::locking::Locking>,
     pub(crate) inlining: inline::Inlining,
@@ -310,7 +309,7 @@ impl<'a> QueryContext<'a> {
             read_ctes: RefCell::default(),
             keeps_order: Cell::new(false),
             root_keeps_order: Cell::new(false),
-            operand_collations: RefCell::default(),
+            inherited: RefCell::default(),
             view_orders: order::view_order::ViewOrders::default(),
             locking: RefCell::default(),
             inlining: inline::Inlining::default(),
@@ -408,14 +407,14 @@ impl<'a> QueryContext<'a> {
     }
 
     pub fn collations(&self) -> Collations<'_> {
-        Collations::new(self.session.catalog, self.session.database)
+        self.session.collations()
     }
 
     pub fn coercer(&self) -> Coercer<'_> {
         Coercer {
             params: &self.params,
             eval: self.session.eval,
-            collations: self.collations(),
+            session: self.session,
             rewritten: self.rewritten.as_ref(),
             stored: self.stored,
             mentions: self.mentions.as_ref(),
@@ -897,7 +896,7 @@ impl PlannedQuery {
 
     /// The plan and the finishing of a query that answers a client, with limit and offset where
     /// they are not constants.
-    pub fn into_parts(mut self) -> Result<QueryParts, SqlError> {
+    pub fn into_parts(mut self, collations: Collations<'_>) -> Result<QueryParts, SqlError> {
         let counts = self.limit.iter().chain(&self.offset);
         if counts.into_iter().any(HirScalar::has_subquery) {
             self.hir = Hir::TopK {
@@ -912,6 +911,7 @@ impl PlannedQuery {
         let mut desc =
             RelationDesc::from_columns(columns.iter().map(|c| (c.name.clone(), c.ty.clone())));
         desc.origins = columns.iter().map(|c| c.origin).collect();
+        desc.collations = collations.of_result(columns.iter().map(|c| &c.collation));
         let constant = |e: &Option<HirScalar>| e.as_ref().map(constant_count);
         let (limit, offset) = (constant(&self.limit), constant(&self.offset));
         let lower =

@@ -21,6 +21,7 @@ pub mod trigger;
 mod value_type;
 pub(crate) mod vector_trigger;
 
+use crate::types::collation::Collation;
 use plan::routine::{Program, Variable};
 use repr::{GlobalId, RelationDesc};
 use std::sync::Arc;
@@ -42,6 +43,8 @@ pub struct Routine {
     pub trigger_values: Vec<TriggerValue>,
     variables: Vec<VariableInfo>,
     conflict: VariableConflict,
+    /// See [`Signature::collation`].
+    collation: Collation,
     /// Whether the caller knows no type for its records, and gets their text.
     returns_any_record: bool,
     /// See [`RoutineScope::bound`].
@@ -125,8 +128,8 @@ enum Source {
 /// The use of a value, which decides how it is converted.
 #[derive(Debug)]
 enum Purpose {
-    /// The first value of a variable, which gets its type with it.
-    Declaration(Variable, DeclaredAs),
+    /// The first value of a variable, which gets its type with it. The last part is the name after COLLATE.
+    Declaration(Variable, DeclaredAs, Option<Vec<String>>),
     Assignment(Target),
     /// As an assignment to [`plan::routine::RESULT`], for a row that must match it exactly.
     ReturnedRow,

@@ -127,3 +127,26 @@ impl<'a> SessionView<'a> {
         })
     }
 }
+
+impl<'a> SessionView<'a> {
+    /// The session in which stored texts are planned. It sees names only with their schema.
+    pub(crate) fn of_stored(
+        catalog: &'a Catalog,
+        database: &'a str,
+        eval: &'a EvalCtx,
+    ) -> SessionView<'a> {
+        SessionView {
+            catalog,
+            database,
+            search_path: &[],
+            temporary: None,
+            current_user: "",
+            session_user: "",
+            cluster: "",
+            backend_pid: 0,
+            version: "",
+            eval,
+            settings: &NoSettings,
+        }
+    }
+}

@@ -116,6 +116,8 @@ impl<'a> SessionView<'a> {
                     "void" => return Ok(TypeRef::Builtin(SqlType::Void)),
                     "anyelement" => return Ok(TypeRef::Builtin(SqlType::AnyElement)),
                     "anyarray" => return Ok(TypeRef::Builtin(SqlType::AnyArray)),
+                    "anyrange" if declared.is_err() => return Ok(TypeRef::AnyRange),
+                    "anymultirange" if declared.is_err() => return Ok(TypeRef::AnyMultirange),
                     other @ ("any" | "unknown") => {
                         return Err(invalid(format!("SQL functions cannot use type {other}")));
                     }
@@ -173,6 +175,7 @@ pub fn current_type(catalog: &Catalog, ty: &TypeRef) -> DeclaredType {
         }
         TypeRef::Record | TypeRef::Trigger => SqlType::Record(vec![]).into(),
         TypeRef::Cursor => SqlType::Text.into(),
+        TypeRef::AnyRange | TypeRef::AnyMultirange => SqlType::AnyElement.into(),
     }
 }
 
@@ -197,8 +200,13 @@ pub(crate) fn described(catalog: &Catalog, function: &UserFunction) -> String {
 
 pub(crate) fn type_list<'t>(catalog: &Catalog, types: impl Iterator<Item = &'t TypeRef>) -> String {
     let name = |ty: &TypeRef| {
-        if *ty == TypeRef::Cursor {
-            return "refcursor".to_owned();
+        let pseudo_types = [
+            (TypeRef::Cursor, "refcursor"),
+            (TypeRef::AnyRange, "anyrange"),
+            (TypeRef::AnyMultirange, "anymultirange"),
+        ];
+        if let Some((_, name)) = pseudo_types.into_iter().find(|(known, _)| known == ty) {
+            return name.to_owned();
         }
         let current = current_type(catalog, ty);
         let domain = current

@@ -189,6 +189,9 @@ fn plan_whole(
         ),
         Statement::AlterSequence(alter) => alter_sequence(scx.session, alter),
         Statement::Type(statement) => type_statement(scx, statement),
+        Statement::TextObject(statement) => {
+            ddl::text_object::text_object_statement(scx.session, statement)
+        }
         Statement::Function(statement) => ddl::function::function_statement(scx, statement),
         Statement::Role(statement) => role_statement(scx.session, statement),
         Statement::Ingest(statement) => ingest_statement(scx.session, statement),

@@ -9,6 +9,8 @@ pub mod fields;
 pub(crate) mod missing;
 pub mod name;
 pub mod scale;
+pub(crate) mod text_object;
+pub mod text_order;
 
 pub use cast::{CastContext, cast_context};
 pub use coerce::{Typed, common_type};

@@ -148,7 +148,9 @@ fn documents_and_searches() {
         r#""fat cats" or -rats"#,
         "'fat cats' & (the <-> dogs:*A | !mice)",
     ];
-    let english = plan::scalar::func::configuration_named("english").expect("a configuration");
+    let english = plan::scalar::func::configuration_named("english")
+        .expect("a configuration")
+        .into();
     fuzz::run(Mutator::new(Unit::Token, samples), 3000, move |input| {
         let text = String::from_utf8_lossy(input).replace('\0', "");
         _ = text_search::Document::vector_of(english, &text);

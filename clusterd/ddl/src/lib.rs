@@ -535,6 +535,16 @@ fn catalog_ops(
             let (source, us) = (*id, *us);
             Ok(vec![CatalogOp::SetTimestampInterval { source, us }])
         }
+        DdlPlan::PutTextObject {
+            object, notices, ..
+        } => {
+            attempt.messages.planner_notices(notices);
+            Ok(vec![CatalogOp::PutTextObject(Arc::clone(object))])
+        }
+        DdlPlan::DropTextObjects { ids, notices, .. } => {
+            attempt.messages.planner_notices(notices);
+            Ok(vec![CatalogOp::DropTextObjects(ids.clone())])
+        }
         DdlPlan::Replan { id, kind } => want_replan(catalog, *id, *kind),
         DdlPlan::AlterSequence(alter) => Ok(alter_sequence_ops(alter)),
         // `run_ddl` and `add_changes` have done these.
@@ -829,6 +839,9 @@ fn drop_ops(catalog: &Catalog, drop: &DropPlan, attempt: &Attempt<'_>) -> Result
     }
     if !drop.types.is_empty() {
         ops.push(CatalogOp::DropTypes(drop.types.clone()));
+    }
+    if !drop.text_objects.is_empty() {
+        ops.push(CatalogOp::DropTextObjects(drop.text_objects.clone()));
     }
     if !drop.externals.is_empty() {
         ops.push(CatalogOp::DropExternals(drop.externals.clone()));

@@ -7,6 +7,7 @@ use catalog::external::External;
 use catalog::functions::UserFunction;
 use catalog::logins::AccessToken;
 use catalog::settings::Values;
+use catalog::text_objects::TextObject;
 use catalog::types::UserType;
 use catalog::{Catalog, DEFAULT_ROLE, Item, Schema, Subject};
 use executor::transaction::catalog_ops::add_ops;
@@ -261,6 +262,10 @@ fn given_to(catalog: &Catalog, on: &Subject, owner: RoleId) -> Option<CatalogOp>
         Subject::Function(id) => CatalogOp::PutFunction(Arc::new(UserFunction {
             owner,
             ..UserFunction::clone(catalog.functions.get(*id)?)
+        })),
+        Subject::TextObject(id) => CatalogOp::PutTextObject(Arc::new(TextObject {
+            owner,
+            ..TextObject::clone(catalog.text_objects.get(*id)?)
         })),
         Subject::External(id) => CatalogOp::PutExternal(Arc::new(External {
             owner,

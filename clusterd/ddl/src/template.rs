@@ -126,6 +126,10 @@ fn creating_ops(
         after.schemas.insert(schema.id, Arc::new(schema.clone()));
         ops.push(CatalogOp::CreateSchema(schema));
     }
+    for object in copy.text_objects().map(Arc::new) {
+        Arc::make_mut(&mut after.text_objects).put(Arc::clone(&object));
+        ops.push(CatalogOp::PutTextObject(object));
+    }
     for ty in copy.types().map(Arc::new) {
         Arc::make_mut(&mut after.types).put(Arc::clone(&ty));
         ops.push(CatalogOp::CreateType(ty));

@@ -654,6 +654,8 @@ fn log_op(catalog: &Catalog, op: &CatalogOp) {
         | CatalogOp::SetTimestampInterval { .. }
         | CatalogOp::BeginReplacement { .. }
         | CatalogOp::EndReplacement { .. }
+        | CatalogOp::PutTextObject(_)
+        | CatalogOp::DropTextObjects(_)
         | CatalogOp::PutExternal(_)
         | CatalogOp::DropExternals(_) => {}
     }

@@ -231,6 +231,13 @@ impl Names<'_> {
                 Some(external) => self.external(external),
                 None => ("object", unnamed()),
             },
+            Subject::TextObject(id) => match catalog.text_objects.get(*id) {
+                Some(object) => (
+                    object.kind().name(),
+                    self.in_schema(object.schema, &object.name),
+                ),
+                None => ("object", unnamed()),
+            },
             Subject::System => ("system", unnamed()),
         }
     }
@@ -382,6 +389,22 @@ impl Names<'_> {
                     Some(_) => said.push("new password"),
                 }
                 vec![("alter", "role", role.name.clone(), said.join(", "))]
+            }
+            CatalogOp::PutTextObject(new) => {
+                let action = self
+                    .catalog
+                    .text_objects
+                    .get(new.id)
+                    .map_or("create", |_| "alter");
+                one(
+                    action,
+                    new.kind().name(),
+                    &self.in_schema(new.schema, &new.name),
+                )
+            }
+            CatalogOp::DropTextObjects(ids) => {
+                let objects = ids.iter().map(|id| Subject::TextObject(*id));
+                objects.map(|on| self.about("drop", &on, none())).collect()
             }
             CatalogOp::PutExternal(external) => {
                 let action = match self.catalog.externals.get(external.id) {

@@ -5,7 +5,7 @@ use super::object::{Kind, Object};
 use super::table::{Table, array, attribute_number};
 use super::type_info::{BTREE, HEAP, collation, index_method};
 use super::{BuiltinCtx, acl, row_type};
-use catalog::collation::collation_of;
+use catalog::collation::DeclaredCollation;
 use catalog::item::keys_of;
 use catalog::rules::{Part, Rule};
 use catalog::{Identity, ItemKind, Subject, is_dropped};
@@ -165,10 +165,13 @@ pub(super) fn pg_attribute(ctx: &BuiltinCtx<'_>, table: &mut Table) {
                 None => (column.ty.oid(), column.ty.typmod()),
             };
             let declared = match object.kind {
-                Kind::Item(item) => collation_of(ctx.catalog.rules.of(item.id), i),
-                Kind::Builtin(_) | Kind::Key(..) | Kind::Composite(..) => None,
+                Kind::Item(item) => DeclaredCollation::of_column(ctx.catalog.rules.of(item.id), i),
+                Kind::Composite(ty, _) => ty.collation(i).cloned(),
+                Kind::Builtin(_) | Kind::Key(..) => None,
             };
-            let declared = declared.and_then(crate::collation::oid_of);
+            let declared = declared
+                .as_ref()
+                .and_then(crate::collation::oid_of_declared);
             let collation = declared.unwrap_or_else(|| collation(&column.ty));
             let storage = storage(&column.ty);
             let dims = i32::from(column.ty.category() == 'A');

@@ -1,13 +1,14 @@
-//! pg_collation. Any locale is a collation, so it lists the common ones and those that columns and databases have.
+//! pg_collation. Any locale is a collation, so it lists the common ones and those in use, beside those of users.
 
-use super::object::SYSTEM_OWNER;
+use super::object::{SYSTEM_OWNER, oid};
 use super::type_info::DEFAULT_COLLATION;
 use super::{BuiltinCtx, Table};
 use catalog::Catalog;
+use catalog::collation::DeclaredCollation;
 use catalog::rules::Rule;
 use planner::builtin::schema_oid;
 use planner::session::PG_CATALOG;
-use repr::Datum;
+use repr::{Datum, GlobalId};
 use std::collections::BTreeSet;
 
 const BUILT_IN: [(u32, &str); 5] = [
@@ -28,6 +29,13 @@ pub(super) fn oid_of(name: &str) -> Option<u32> {
     }
 }
 
+pub(super) fn oid_of_declared(collation: &DeclaredCollation) -> Option<u32> {
+    collation
+        .object
+        .map(GlobalId::oid)
+        .or_else(|| oid_of(&collation.order))
+}
+
 fn hashed(name: &str) -> u32 {
     let hash = name.bytes().fold(0x811c_9dc5_u32, |hash, byte| {
         (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
@@ -40,13 +48,26 @@ pub(super) fn listed(catalog: &Catalog) -> impl Iterator<Item = (u32, String)> {
         .rules
         .iter()
         .flat_map(|(_, rules)| rules)
+        .filter(|rule| rule.user_collation().is_none())
         .filter_map(Rule::as_collation)
         .map(|(_, name)| name);
+    let of_types = catalog
+        .types
+        .iter()
+        .flat_map(|ty| ty.collations.iter().flatten());
+    let of_types = of_types
+        .filter(|of| of.object.is_none())
+        .map(|of| of.order.as_str());
     let of_databases = catalog
         .databases
         .keys()
         .filter_map(|id| catalog.default_collation(*id));
-    let mut names = BTreeSet::from_iter(of_columns.chain(of_databases).map(str::to_owned));
+    let mut names = BTreeSet::from_iter(
+        of_columns
+            .chain(of_types)
+            .chain(of_databases)
+            .map(str::to_owned),
+    );
     names
         .extend(collation::common_names().filter(|_| catalog.level.has(repr::Feature::Collations)));
     names.retain(|name| BUILT_IN.iter().all(|(_, known)| known != name));
@@ -63,22 +84,32 @@ pub(super) fn icu_locale(name: &str) -> Option<&str> {
 }
 
 pub(super) fn pg_collation(ctx: &BuiltinCtx<'_>, table: &mut Table) {
-    for (oid, name) in listed(ctx.catalog) {
-        let icu_locale = icu_locale(&name);
+    let system = (schema_oid(PG_CATALOG).unwrap_or(0), SYSTEM_OWNER);
+    let built_in = listed(ctx.catalog).map(|(oid, name)| (oid, name.clone(), name, system));
+    let of_users = ctx
+        .catalog
+        .text_objects_in(ctx.database)
+        .filter_map(|(_, of)| {
+            Some((
+                of.id.oid(),
+                of.name.clone(),
+                of.as_collation()?.to_owned(),
+                (oid(of.schema.0), oid(of.owner.0)),
+            ))
+        });
+    for (oid, name, order, (schema, owner)) in built_in.chain(of_users) {
+        let icu_locale = icu_locale(&order);
         let provider = match icu_locale {
             Some(_) => "i",
             None if oid == DEFAULT_COLLATION => "d",
             None => "c",
         };
-        let libc_locale = Datum::from((provider == "c").then_some(name.as_str()));
+        let libc_locale = Datum::from((provider == "c").then_some(order.as_str()));
         table.add(&[
             ("oid", Datum::Oid(oid)),
             ("collname", Datum::String(&name)),
-            (
-                "collnamespace",
-                Datum::Oid(schema_oid(PG_CATALOG).unwrap_or(0)),
-            ),
-            ("collowner", Datum::Oid(SYSTEM_OWNER)),
+            ("collnamespace", Datum::Oid(schema)),
+            ("collowner", Datum::Oid(owner)),
             ("collprovider", Datum::String(provider)),
             ("collisdeterministic", Datum::TRUE),
             ("collencoding", Datum::Int32(-1)),

@@ -2,12 +2,14 @@
 
 mod declaration;
 mod privilege;
+mod text_object;
 
 use super::comment::descriptions;
 use super::object::{IndexInfo, Kind, Object, oid};
 use super::type_info::all_types;
 use super::{BuiltinCtx, acl, operator, proc, row_type, sql_text, user_type};
 use catalog::item::keys_of;
+use catalog::text_objects::TextObjectKind;
 use catalog::{Catalog, ItemKind, Schema};
 use declaration::Declaration;
 use plan::scalar::EvalCtx;
@@ -25,7 +27,7 @@ use std::sync::{Arc, OnceLock};
 use syntax::ast::sql;
 use syntax::name::{invalid_name, quote, split_name};
 use syntax::parse::ddl::function::parse_function_name;
-use text_search::{Configuration, Dictionary};
+use text_search::{BuiltInConfiguration, Dictionary, UNACCENT};
 
 /// PostgreSQL's OID of a type that nothing has here. PostgREST compares parameter types with it.
 const XML: u32 = 142;
@@ -360,16 +362,23 @@ impl CatalogFns for CatalogFunctions {
                 SqlState::UNDEFINED_FUNCTION,
                 format!("operator does not exist: {name}"),
             )),
-            RegKind::Configuration => configuration_named(name).map(Configuration::oid),
-            RegKind::Dictionary => dictionary_named(name).map(Dictionary::oid),
+            RegKind::Configuration => configuration_named(name)
+                .map(BuiltInConfiguration::oid)
+                .or_else(|error| {
+                    self.text_object_named(TextObjectKind::Configuration, name)
+                        .ok_or(error)
+                }),
+            RegKind::Dictionary => dictionary_named(name),
             RegKind::Collation => {
-                let wanted = unqualified(name)?;
-                crate::collation::oid_of(&wanted).ok_or_else(|| {
-                    SqlError::new(
-                        SqlState::UNDEFINED_OBJECT,
-                        format!("collation \"{wanted}\" for encoding \"UTF8\" does not exist"),
-                    )
-                })
+                let wanted = unqualified(name).unwrap_or_else(|_| name.to_owned());
+                crate::collation::oid_of(&wanted)
+                    .or_else(|| self.text_object_named(TextObjectKind::Collation, name))
+                    .ok_or_else(|| {
+                        SqlError::new(
+                            SqlState::UNDEFINED_OBJECT,
+                            format!("collation \"{wanted}\" for encoding \"UTF8\" does not exist"),
+                        )
+                    })
             }
         }
     }
@@ -418,11 +427,15 @@ impl CatalogFns for CatalogFunctions {
             }
             RegKind::Role => self.role_name(id).map(|name| quote(&name)),
             RegKind::Oper | RegKind::Operator => None,
-            RegKind::Configuration => Some(Configuration::by_oid(id).ok()?.name().to_owned()),
+            RegKind::Configuration => BuiltInConfiguration::by_oid(id)
+                .map(|of| of.name().to_owned())
+                .or_else(|| self.text_object_name(TextObjectKind::Configuration, id)),
+            RegKind::Dictionary if id == UNACCENT.0 => Some(UNACCENT.1.to_owned()),
             RegKind::Dictionary => Dictionary::by_oid(id).map(Dictionary::name),
             RegKind::Collation => crate::collation::listed(self.ctx().catalog)
                 .find(|(oid, _)| *oid == id)
-                .map(|(_, name)| quote(&name)),
+                .map(|(_, name)| quote(&name))
+                .or_else(|| self.text_object_name(TextObjectKind::Collation, id)),
         }
     }
 
@@ -450,7 +463,11 @@ impl CatalogFns for CatalogFunctions {
             Visible::Operator => operator::is_operator(id).then_some(true),
             Visible::Collation => crate::collation::listed(self.ctx().catalog)
                 .any(|(oid, _)| oid == id)
-                .then_some(true),
+                .then_some(true)
+                .or_else(|| self.is_text_object_visible(TextObjectKind::Collation, id)),
+            Visible::Configuration => BuiltInConfiguration::by_oid(id)
+                .map(|_| true)
+                .or_else(|| self.is_text_object_visible(TextObjectKind::Configuration, id)),
         }
     }
 

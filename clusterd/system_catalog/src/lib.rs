@@ -189,7 +189,7 @@ fn pg_catalog(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) {
         "pg_collation" => collation::pg_collation(ctx, table),
         "pg_am" => type_info::pg_am(table),
         name if name.starts_with("pg_ts_") && ctx.catalog.level.has(repr::Feature::TextSearch) => {
-            text_search::fill(name, table)
+            text_search::fill(ctx, name, table)
         }
         "pg_language" => type_info::pg_language(table),
         "pg_proc" => {

@@ -173,6 +173,7 @@ fn id_and_type(ctx: &BuiltinCtx<'_>, subject: Subject) -> Option<(String, &'stat
         Subject::Constraint(_)
         | Subject::Policy(_)
         | Subject::Trigger(_)
+        | Subject::TextObject(_)
         | Subject::Type(_)
         | Subject::Function(_)
         | Subject::System => None,

@@ -15,9 +15,11 @@ pub(super) const FIRST: u32 = 1 << 30;
 
 pub(super) const TRIGGER: u32 = 2279;
 pub(super) const REFCURSOR: u32 = 1790;
+pub(super) const ANY_RANGE: u32 = 3831;
+pub(super) const ANY_MULTIRANGE: u32 = 4537;
 
 /// Name, OID, length, alignment.
-const PSEUDO: [(&str, u32, i16, &str); 7] = [
+const PSEUDO: [(&str, u32, i16, &str); 9] = [
     ("refcursor", REFCURSOR, -1, "i"),
     ("cstring", 2275, -2, "c"),
     ("trigger", TRIGGER, 4, "i"),
@@ -25,6 +27,8 @@ const PSEUDO: [(&str, u32, i16, &str); 7] = [
     ("internal", 2281, 8, "d"),
     ("event_trigger", 3838, 4, "i"),
     ("anyenum", ANY_ENUM, 4, "i"),
+    ("anyrange", ANY_RANGE, -1, "d"),
+    ("anymultirange", ANY_MULTIRANGE, -1, "d"),
 ];
 
 /// The type of the rows of a relation.

@@ -52,6 +52,8 @@ pub(super) fn type_oid(catalog: &Catalog, ty: &TypeRef) -> u32 {
         TypeRef::Row(id) => row_type::FIRST.saturating_add(id.oid()),
         TypeRef::Trigger => row_type::TRIGGER,
         TypeRef::Cursor => row_type::REFCURSOR,
+        TypeRef::AnyRange => row_type::ANY_RANGE,
+        TypeRef::AnyMultirange => row_type::ANY_MULTIRANGE,
         other => super::user_type::oid_of(&current_type(catalog, other)),
     }
 }
@@ -317,7 +319,7 @@ impl<'a> TypeNames<'a> {
                 is_array: false,
             } => catalog.types.get(*id).map(|ty| (ty.schema, &ty.name)),
             TypeRef::Row(id) => catalog.item(*id).map(|item| (item.schema, &item.name)),
-            TypeRef::Trigger | TypeRef::Cursor => {
+            TypeRef::Trigger | TypeRef::Cursor | TypeRef::AnyRange | TypeRef::AnyMultirange => {
                 let name = row_type::pseudo_name(type_oid(catalog, ty)).unwrap_or_default();
                 return TypeNames {
                     data_type: name.to_owned(),

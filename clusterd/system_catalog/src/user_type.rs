@@ -149,6 +149,11 @@ pub(super) fn pg_type(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             domain,
         } = row;
         let (storage, arena) = (storage(&stored), RowArena::new());
+        let declared = ctx
+            .catalog
+            .collation_of_domain(Some(ty.id))
+            .and_then(crate::collation::oid_of_declared);
+        let collation = declared.unwrap_or_else(|| collation(&stored));
         let default = domain.and_then(|domain| domain.default.as_deref());
         let default = default.map(|sql| ctx.shown_default(sql, &stored));
         let default = default.as_deref().map_or(Datum::Null, Datum::String);
@@ -187,12 +192,12 @@ pub(super) fn pg_type(ctx: &BuiltinCtx<'_>, table: &mut Table) {
                 "typtypmod",
                 Datum::Int32(domain.map_or(-1, |d| d.base.typmod())),
             ),
-            ("typcollation", Datum::Oid(collation(&stored))),
+            ("typcollation", Datum::Oid(collation)),
             // pg_dump takes the expression, if there is one, and the other for a text.
             ("typdefaultbin", default),
             ("typdefault", default),
         ]);
-        add_array(schema, ty, storage.align, collation(&stored), table);
+        add_array(schema, ty, storage.align, collation, table);
     }
 }
 

@@ -30,6 +30,8 @@ pub enum Subject {
     Policy(GlobalId),
     /// From feature level 4 on.
     Trigger(GlobalId),
+    /// A collation or a text search configuration. From feature level 4 on.
+    TextObject(GlobalId),
 }
 
 impl Catalog {
@@ -52,6 +54,7 @@ impl Catalog {
             Subject::Function(id) => self.functions.get(*id).is_some(),
             Subject::Policy(id) => self.policy(*id).is_some(),
             Subject::Trigger(id) => self.trigger(*id).is_some(),
+            Subject::TextObject(id) => self.text_objects.get(*id).is_some(),
             Subject::System => true,
             Subject::External(id) => self.externals.get(*id).is_some(),
         }

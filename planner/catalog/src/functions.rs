@@ -7,7 +7,7 @@
 mod stored;
 
 use imbl::{OrdMap, OrdSet};
-use repr::{GlobalId, RoleId, SchemaId, SqlType};
+use repr::{GlobalId, RangeKind, RoleId, SchemaId, SqlType};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -100,6 +100,9 @@ pub enum TypeRef {
     Trigger,
     /// `refcursor`. Its values are of type text.
     Cursor,
+    /// The range whose bounds have the type of `anyelement`. This variant and the next exist from feature level 4 on.
+    AnyRange,
+    AnyMultirange,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -169,15 +172,48 @@ impl TypeRef {
     pub fn object(&self) -> Option<GlobalId> {
         match self {
             TypeRef::User { id, .. } | TypeRef::Row(id) => Some(*id),
-            TypeRef::Builtin(_) | TypeRef::Record | TypeRef::Trigger | TypeRef::Cursor => None,
+            TypeRef::Builtin(_)
+            | TypeRef::Record
+            | TypeRef::Trigger
+            | TypeRef::Cursor
+            | TypeRef::AnyRange
+            | TypeRef::AnyMultirange => None,
         }
     }
 
     pub fn is_polymorphic(&self) -> bool {
-        matches!(
-            self,
-            TypeRef::Builtin(SqlType::AnyElement | SqlType::AnyArray)
-        )
+        self.is_any_range()
+            || matches!(
+                self,
+                TypeRef::Builtin(SqlType::AnyElement | SqlType::AnyArray)
+            )
+    }
+
+    pub fn is_any_range(&self) -> bool {
+        matches!(self, TypeRef::AnyRange | TypeRef::AnyMultirange)
+    }
+
+    /// A polymorphic type in a call where `anyelement` is `element`. `None` for other types.
+    pub fn instance(&self, element: &SqlType) -> Option<SqlType> {
+        // A body that is only checked has no call, and then any range will do.
+        let kind = || {
+            RangeKind::ALL
+                .into_iter()
+                .find(|kind| kind.subtype() == *element)
+                .unwrap_or(RangeKind::Int32)
+        };
+        match self {
+            TypeRef::Builtin(SqlType::AnyElement) => Some(element.clone()),
+            TypeRef::Builtin(SqlType::AnyArray) => Some(element.clone().array_of()),
+            TypeRef::AnyRange => Some(SqlType::Range(kind())),
+            TypeRef::AnyMultirange => Some(SqlType::Multirange(kind())),
+            TypeRef::Builtin(_)
+            | TypeRef::User { .. }
+            | TypeRef::Row(_)
+            | TypeRef::Record
+            | TypeRef::Trigger
+            | TypeRef::Cursor => None,
+        }
     }
 }
 
@@ -238,7 +274,8 @@ impl UserFunction {
 
     /// Whether the definition has nothing that only feature level 4 can store.
     pub fn is_of_level_2(&self) -> bool {
-        let is_new = |ty: &TypeRef| matches!(ty, TypeRef::Trigger | TypeRef::Cursor);
+        let is_new =
+            |ty: &TypeRef| matches!(ty, TypeRef::Trigger | TypeRef::Cursor) || ty.is_any_range();
         (&self.kind, self.language) == (&RoutineKind::Function, Language::Sql)
             && !self.options.is_definer
             && self.options.settings.is_empty()

@@ -368,6 +368,7 @@ impl Catalog {
             }
             Subject::Type(id) => Some(self.types.get(*id)?.owner),
             Subject::Function(id) => Some(self.functions.get(*id)?.owner),
+            Subject::TextObject(id) => Some(self.text_objects.get(*id)?.owner),
             Subject::External(id) => Some(self.externals.get(*id)?.owner),
             Subject::Role(_)
             | Subject::Constraint(_)
@@ -402,6 +403,7 @@ impl Catalog {
             Subject::Role(_)
             | Subject::Constraint(_)
             | Subject::Policy(_)
+            | Subject::TextObject(_)
             | Subject::Trigger(_) => Privileges::NONE,
         }
     }
@@ -425,6 +427,7 @@ impl Catalog {
             | Subject::Schema(_)
             | Subject::Role(_)
             | Subject::Cluster(_)
+            | Subject::TextObject(_)
             | Subject::External(_)
             | Subject::System => Privileges::NONE,
         };
@@ -534,6 +537,7 @@ impl Catalog {
             | Subject::Cluster(_)
             | Subject::Type(_)
             | Subject::Function(_)
+            | Subject::TextObject(_)
             | Subject::External(_)
             | Subject::System => {}
         }
@@ -566,6 +570,7 @@ impl Catalog {
             Subject::Item(id) | Subject::Column { of: id, .. } => self.item(*id)?.schema,
             Subject::Type(id) => self.types.get(*id)?.schema,
             Subject::Function(id) => self.functions.get(*id)?.schema,
+            Subject::TextObject(id) => self.text_objects.get(*id)?.schema,
             Subject::External(id) => self.externals.get(*id)?.schema,
             Subject::Constraint(_)
             | Subject::Policy(_)

@@ -40,6 +40,7 @@ pub mod sink;
 pub mod size;
 pub mod source;
 pub mod temporary;
+pub mod text_objects;
 pub mod topic;
 pub mod triggers;
 pub mod types;
@@ -72,6 +73,7 @@ use settings::SessionSettings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use temporary::Temporary;
+use text_objects::TextObjects;
 use types::Types;
 
 /// All named objects. Cloning is cheap: entries are shared.
@@ -103,6 +105,7 @@ pub struct Catalog {
     /// Enums and domains.
     pub types: Arc<Types>,
     pub functions: Functions,
+    pub text_objects: Arc<TextObjects>,
     pub externals: Arc<Externals>,
     pub access: Arc<RoleGraph>,
     pub grants: Arc<Grants>,

@@ -82,6 +82,8 @@ pub enum Attribute {
     Source(Box<SourceSettings>),
     /// The index is that of an EXCLUDE constraint. From feature level 4 on.
     Exclusion(Exclusion),
+    /// A collation that a user has created, and the built-in one with its order. From feature level 4 on.
+    UserCollation(GlobalId, String),
 }
 
 /// A row is deleted so long after the time in its column.

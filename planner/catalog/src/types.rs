@@ -6,6 +6,9 @@
 //! A column of a domain has the domain's base type, and a rule ([`super::rules::Rule::Domain`])
 //! that names the domain.
 
+mod stored;
+
+use super::collation::DeclaredCollation;
 use super::{Catalog, Column, Item, ItemKind};
 use repr::{CompositeType, EnumType, GlobalId, RoleId, SchemaId, SqlType};
 use serde::{Deserialize, Serialize};
@@ -14,6 +17,7 @@ use std::sync::Arc;
 
 /// A type in a schema. Its id is its OID, like that of an item.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(from = "stored::Type", into = "stored::Type")]
 pub struct UserType {
     pub id: GlobalId,
     /// The OID of arrays of it.
@@ -22,9 +26,11 @@ pub struct UserType {
     pub name: String,
     pub owner: RoleId,
     pub kind: TypeKind,
+    /// The collation of a domain, or of each field of a composite type. Those past the end have the default.
+    pub collations: Vec<Option<DeclaredCollation>>,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum TypeKind {
     Enum(Arc<EnumType>),
     Domain(DomainType),
@@ -56,6 +62,11 @@ pub struct DomainCheck {
 }
 
 impl UserType {
+    /// The collation of a field, or with 0 that of a domain. `None` for the default.
+    pub fn collation(&self, field: usize) -> Option<&DeclaredCollation> {
+        self.collations.get(field)?.as_ref()
+    }
+
     pub fn as_enum(&self) -> Option<&Arc<EnumType>> {
         match &self.kind {
             TypeKind::Enum(ty) => Some(ty),

@@ -1,6 +1,6 @@
 //! Orders text by the rules of a language, with ICU4X.
 //!
-//! The planner turns the name of a collation into a locale ([`locale_of`]), and compares the [sort keys](sort_key)
+//! The planner turns the name of a collation into a locale ([`locale_of`]), and compares the [sort keys](with_sort_key)
 //! of texts in place of the texts. So nothing below the planner knows of collations. This crate knows no SQL types.
 //!
 //! # Caveats
@@ -9,7 +9,7 @@
 
 mod names;
 
-pub use names::{common_names, locale_of};
+pub use names::{common_names, locale_of, name_of_icu_locale};
 
 use icu_collator::CollatorBorrowed;
 use icu_collator::options::{AlternateHandling, CaseLevel, CollatorOptions, MaxVariable, Strength};
@@ -26,8 +26,8 @@ thread_local! {
     static COLLATORS: RefCell<Vec<(String, CollatorBorrowed<'static>)>> = const { RefCell::new(vec![]) };
 }
 
-/// Bytes that sort as the text does in the locale. `None` if [`locale_of`] gives no such locale.
-pub fn sort_key(locale: &str, text: &str) -> Option<Vec<u8>> {
+/// Shows bytes that sort as the text does in the locale. `None` if [`locale_of`] gives no such locale.
+pub fn with_sort_key<T>(locale: &str, text: &str, see: impl FnOnce(&[u8]) -> T) -> Option<T> {
     COLLATORS.with_borrow_mut(|collators| {
         let at = match collators.iter().position(|(known, _)| known == locale) {
             Some(at) => at,
@@ -37,7 +37,7 @@ pub fn sort_key(locale: &str, text: &str) -> Option<Vec<u8>> {
                 0
             }
         };
-        let mut key = Vec::with_capacity(2 * text.len() + 16);
+        let mut key = Vec::with_capacity(3 * text.len() + 16);
         // ICU4X needs quadratic time for a run of combining marks. The stream-safe form has no run of more than 30.
         let safe = (!text.is_ascii()).then(|| String::from_iter(text.stream_safe()));
         let Ok(()) = collators[at]
@@ -46,7 +46,7 @@ pub fn sort_key(locale: &str, text: &str) -> Option<Vec<u8>> {
         // ICU's key has no zero, so the text only orders texts that are equal in the locale.
         key.push(0);
         key.extend_from_slice(text.as_bytes());
-        Some(key)
+        Some(see(&key))
     })
 }
 
@@ -85,6 +85,10 @@ fn collator(locale: &str) -> Option<CollatorBorrowed<'static>> {
 mod tests {
     use super::*;
 
+    fn sort_key(locale: &str, text: &str) -> Option<Vec<u8>> {
+        with_sort_key(locale, text, <[u8]>::to_vec)
+    }
+
     fn sorted(name: &str, texts: &str) -> String {
         let (locale, mut texts) = (
             locale_of(name).expect(name),
@@ -113,6 +117,27 @@ mod tests {
             assert_eq!(locale_of(unknown), None, "{unknown}");
         }
         assert!(common_names().all(|name| locale_of(&name).is_some()));
+    }
+
+    #[test]
+    fn icu_locales_have_two_spellings() {
+        for (locale, name) in [
+            ("", "und-x-icu"),
+            ("de_AT.UTF-8", "de-AT-x-icu"),
+            ("en-u-kn-true", "en-u-kn-true-x-icu"),
+            ("@colNumeric=yes", "und-u-kn-true-x-icu"),
+            (
+                "de@collation=phonebook;colStrength=primary",
+                "de-u-co-phonebk-ks-level1-x-icu",
+            ),
+        ] {
+            assert_eq!(name_of_icu_locale(locale), name);
+            assert!(locale_of(name).is_some(), "{name}");
+        }
+        assert_eq!(
+            locale_of(&name_of_icu_locale("de@colReorder=latn-digit")),
+            None
+        );
     }
 
     /// Stored indexes have such keys. If they change, see the caveats of the crate.

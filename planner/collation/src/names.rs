@@ -23,6 +23,41 @@ pub fn locale_of(name: &str) -> Option<String> {
     is_known.then_some(locale)
 }
 
+/// The name for a locale of ICU, which is a language tag or has the older form `de_AT@collation=phonebook`.
+pub fn name_of_icu_locale(locale: &str) -> String {
+    let (language, options) = locale.split_once('@').unwrap_or((locale, ""));
+    let mut name = match language.split('.').next() {
+        None | Some("" | "root") => "und".to_owned(),
+        Some(language) => language.replace('_', "-"),
+    };
+    if !options.is_empty() {
+        name.push_str("-u");
+    }
+    for word in options.to_lowercase().split_terminator([';', '=']) {
+        name.push('-');
+        name.push_str(match word {
+            "collation" => "co",
+            "colalternate" => "ka",
+            "colcaselevel" => "kc",
+            "colcasefirst" => "kf",
+            "colnumeric" => "kn",
+            "colstrength" => "ks",
+            "yes" => "true",
+            "no" => "false",
+            "phonebook" => "phonebk",
+            "traditional" => "trad",
+            "dictionary" => "dict",
+            "non-ignorable" => "noignore",
+            "primary" => "level1",
+            "secondary" => "level2",
+            "tertiary" => "level3",
+            "quaternary" => "level4",
+            other => other,
+        });
+    }
+    name + "-x-icu"
+}
+
 /// The C library ignores spaces and punctuation at first, as ICU does with `ka-shifted`.
 fn of_libc(name: &str) -> Option<String> {
     let (locale, encoding) = name.split_once('.').unwrap_or((name, "utf8"));

@@ -50,6 +50,10 @@ pub struct RelationDesc {
     /// For a query's result: the table or view column that each column passes on unchanged. Columns
     /// past the end of the list have no origin.
     pub origins: Vec<Option<ColumnOrigin>>,
+    /// For a query's result: the collation of each column, unless that is the default. Columns past the end of the
+    /// list have the default.
+    #[serde(skip)]
+    pub collations: Vec<Option<std::sync::Arc<str>>>,
 }
 
 impl RelationDesc {

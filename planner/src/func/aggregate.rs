@@ -155,10 +155,10 @@ pub fn plan_aggregate(
                 };
                 aggregate(func, value.expr, value.ty)
             };
-            let order = coercer.collations.order_of(&arg)?;
+            let order = coercer.session.collations().order_of(&arg)?;
             let value = Typed::new(coercer.coerce(arg, &ty, CastContext::Implicit)?, ty.clone());
             Ok(match order {
-                Some(order) => crate::types::collation::TextOrder::value_of(
+                Some(order) => crate::types::text_order::TextOrder::value_of(
                     extreme(order.pair(value)).expr,
                     ty,
                 ),
@@ -429,7 +429,7 @@ mod tests {
         let eval = plan::scalar::EvalCtx::default();
         let catalog = catalog::Catalog::default();
         let coercer = Coercer {
-            collations: crate::types::collation::Collations::new(&catalog, ""),
+            session: &crate::session::SessionView::of_stored(&catalog, "", &eval),
             params: &params,
             eval: &eval,
             rewritten: None,

@@ -279,7 +279,8 @@ pub fn binary(
         None => is_string(ty),
     };
     let collation = coercer
-        .collations
+        .session
+        .collations()
         .of_all([&left, &right])
         .map_err(|error| error.at(position))?;
     let result = match op {
@@ -420,9 +421,7 @@ fn comparison(
         )?;
     }
     if !matches!(func, "eq" | "ne") {
-        let order = coercer
-            .collations
-            .order(&coercer.collations.of_all([&left, &right])?, &ty);
+        let order = coercer.session.collations().order([&left, &right], &ty);
         if let Some(order) = order.map_err(|error| error.at(position))? {
             let key = |side| {
                 Ok::<_, SqlError>(

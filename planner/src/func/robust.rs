@@ -361,7 +361,7 @@ fn no_function_panics() {
     let eval = EvalCtx::default();
     let catalog = catalog::Catalog::default();
     let coercer = Coercer {
-        collations: crate::types::collation::Collations::new(&catalog, ""),
+        session: &crate::session::SessionView::of_stored(&catalog, "", &eval),
         params: &params,
         eval: &eval,
         rewritten: None,
@@ -389,7 +389,7 @@ fn no_function_panics() {
             calls += 1;
             let args_shown = || format!("{}({})", signature.name, shown(&args));
             let mut exprs = args.iter().map(|a| a.expr.clone()).collect();
-            text_search::complete(signature, &mut exprs);
+            text_search::complete(coercer.session, signature, &mut exprs);
             for expr in &mut exprs {
                 give_setting(expr);
             }
@@ -418,7 +418,7 @@ fn no_cast_panics() {
     let eval = EvalCtx::default();
     let catalog = catalog::Catalog::default();
     let coercer = Coercer {
-        collations: crate::types::collation::Collations::new(&catalog, ""),
+        session: &crate::session::SessionView::of_stored(&catalog, "", &eval),
         params: &params,
         eval: &eval,
         rewritten: None,

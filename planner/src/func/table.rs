@@ -886,7 +886,7 @@ pg_opfamily_is_visible(oid) bool no_such_object
 pg_conversion_is_visible(oid) bool no_such_object
 pg_statistics_obj_is_visible(oid) bool no_such_object
 : NULL.
-pg_ts_config_is_visible(oid) bool ts_object_is_visible
+pg_ts_config_is_visible(oid) bool pg_ts_config_is_visible
 pg_ts_dict_is_visible(oid) bool ts_object_is_visible
 pg_ts_parser_is_visible(oid) bool ts_object_is_visible
 pg_ts_template_is_visible(oid) bool ts_object_is_visible

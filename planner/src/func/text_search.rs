@@ -1,7 +1,9 @@
 //! The names of the functions of text search and of trigrams, and the arguments that settings give to them.
 
 use super::Signature;
+use super::configuration::with_mapping;
 use crate::hir::HirScalar;
+use crate::session::SessionView;
 use plan::scalar::Unmaterializable;
 use repr::SqlType;
 
@@ -50,7 +52,11 @@ pub(crate) fn threshold(kind: &str, ty: SqlType) -> HirScalar {
 }
 
 /// Turns the arguments of a signature into those of its function.
-pub(super) fn complete(signature: &Signature, args: &mut Vec<HirScalar>) {
+pub(super) fn complete(
+    session: &SessionView<'_>,
+    signature: &Signature,
+    args: &mut Vec<HirScalar>,
+) {
     if signature.func.starts_with("trigram_")
         && matches!(signature.name, "%>" | "%>>" | "<->>" | "<->>>")
     {
@@ -76,7 +82,10 @@ pub(super) fn complete(signature: &Signature, args: &mut Vec<HirScalar>) {
             ];
             for ((arg, given), (read, ty)) in args.iter_mut().zip(&signature.args).zip(readers) {
                 if *given == SqlType::Text {
-                    *arg = HirScalar::call(read, vec![default_configuration(), arg.clone()], ty);
+                    *arg = with_mapping(
+                        session,
+                        HirScalar::call(read, vec![default_configuration(), arg.clone()], ty),
+                    );
                 }
             }
         }

@@ -132,6 +132,17 @@ pub enum DdlPlan {
     Type(Box<TypePlan>),
     Function(Box<FunctionPlan>),
     Role(Box<RolePlan>),
+    /// Creates a collation or a text search configuration, or replaces the one with its id.
+    PutTextObject {
+        tag: &'static str,
+        object: std::sync::Arc<catalog::text_objects::TextObject>,
+        notices: Vec<Notice>,
+    },
+    DropTextObjects {
+        tag: &'static str,
+        ids: Vec<GlobalId>,
+        notices: Vec<Notice>,
+    },
     External(Box<ExternalPlan>),
     Ingest(Box<IngestPlan>),
     /// Also for ALTER SINK ... SET FROM, if the item exists.
@@ -280,6 +291,8 @@ pub struct DropPlan {
     pub types: Vec<GlobalId>,
     /// Includes the functions in dropped schemas, and those that depend on dropped objects.
     pub functions: BTreeSet<GlobalId>,
+    /// The collations and text search configurations of dropped schemas and owners.
+    pub text_objects: Vec<GlobalId>,
     /// Includes the secrets and connections in dropped schemas.
     pub externals: Vec<GlobalId>,
     pub roles: Vec<RoleId>,
@@ -423,6 +436,8 @@ impl DdlPlan {
             | DdlPlan::CreateSequence(_)
             | DdlPlan::AlterSequence(_)
             | DdlPlan::Type(_)
+            | DdlPlan::PutTextObject { .. }
+            | DdlPlan::DropTextObjects { .. }
             | DdlPlan::External(_) => plain,
             DdlPlan::CreateView(_)
             | DdlPlan::CreateTableWithIndexes { .. }

@@ -1,5 +1,6 @@
 //! The forms in which a subscription returns the changes of one timestamp.
 
+use plan::ScalarExpr;
 use plan::mir::ColumnOrder;
 use repr::{RelationDesc, SqlError, SqlState};
 use syntax::ast::SubscribeEnvelope;
@@ -11,15 +12,20 @@ use syntax::parse::fold;
 pub enum Envelope {
     /// One row for each changed key, with `mz_state` in place of `mz_diff`.
     Upsert { key: Vec<usize>, values: Vec<usize> },
-    /// Sorted changes. `mz_diff` is the column after those of the query.
-    Ordered(Vec<ColumnOrder>),
+    /// Sorted changes. The columns of the query are followed by `mz_diff`, and then by the values of `sort_keys`.
+    Ordered {
+        order: Vec<ColumnOrder>,
+        sort_keys: Vec<ScalarExpr>,
+    },
 }
 
 impl Envelope {
-    /// Resolves the names of a clause among the columns of the query.
+    /// Resolves the names of a clause among the columns of the query. `sort_key` gives the key of a column with a
+    /// collation.
     pub(crate) fn plan(
         clause: &SubscribeEnvelope,
         desc: &RelationDesc,
+        sort_key: impl Fn(usize) -> Result<Option<ScalarExpr>, SqlError>,
     ) -> Result<Envelope, SqlError> {
         match clause {
             SubscribeEnvelope::Upsert(names) => {
@@ -42,14 +48,22 @@ impl Envelope {
             }
             SubscribeEnvelope::Ordered(terms) => {
                 let names = [&desc.names[..], &["mz_diff".to_owned()]].concat();
-                let order = terms.iter().map(|term| {
-                    Ok(ColumnOrder {
-                        column: column_named(&names, &term.name)?,
+                let (mut order, mut sort_keys) = (vec![], vec![]);
+                for term in terms {
+                    let mut column = column_named(&names, &term.name)?;
+                    if column < desc.arity()
+                        && let Some(key) = sort_key(column)?
+                    {
+                        column = names.len() + sort_keys.len();
+                        sort_keys.push(key);
+                    }
+                    order.push(ColumnOrder {
+                        column,
                         desc: term.desc,
                         nulls_last: term.nulls_last,
-                    })
-                });
-                order.collect::<Result<_, _>>().map(Envelope::Ordered)
+                    });
+                }
+                Ok(Envelope::Ordered { order, sort_keys })
             }
         }
     }

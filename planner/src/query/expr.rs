@@ -4,6 +4,7 @@ mod array;
 mod bits;
 mod branches;
 pub(crate) mod domain;
+pub(super) mod inherited;
 pub(crate) mod json;
 pub(super) mod literal;
 mod logical_time;
@@ -30,7 +31,7 @@ use crate::scope::{WholeRow, ambiguous_column};
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use crate::types::collation::{
-    Collation, DEFAULT, has_collation, is_by_bytes, known_collation, not_collatable,
+    Collation, DEFAULT, collation_sql, has_collation, is_by_bytes, not_collatable,
 };
 use crate::types::declared::cast_target;
 use crate::types::fields::FieldNames;
@@ -56,30 +57,7 @@ pub(super) fn plan_expr(
     ctx: &Ctx<'_>,
     expr: &Expr,
 ) -> Result<Typed, SqlError> {
-    let (value, of_operands) =
-        with_operands_apart(qcx, || qcx.nested(|| expr_unguarded(qcx, ctx, expr)));
-    let mut value = value?;
-    if has_collation(&value.ty) {
-        if value.collation == Collation::Default {
-            let merged = of_operands.iter().try_fold(Collation::Default, |all, one| {
-                qcx.collations().merge(&all, one)
-            });
-            value.collation = merged.map_err(|error| error.at(value.position))?;
-        }
-        qcx.operand_collations
-            .borrow_mut()
-            .push(value.collation.clone());
-    }
-    Ok(value)
-}
-
-/// Plans expressions that are no operands of the one around them. Returns their collations, too.
-pub(super) fn with_operands_apart<T>(
-    qcx: &QueryContext<'_>,
-    plan: impl FnOnce() -> T,
-) -> (T, Vec<Collation>) {
-    let outer = qcx.operand_collations.take();
-    (plan(), qcx.operand_collations.replace(outer))
+    inherited::as_operand(qcx, || qcx.nested(|| expr_unguarded(qcx, ctx, expr)))
 }
 
 /// Plans an expression that gives no collation to the one around it, such as the ORDER BY of an aggregate.
@@ -88,7 +66,7 @@ pub(super) fn plan_apart(
     ctx: &Ctx<'_>,
     expr: &Expr,
 ) -> Result<Typed, SqlError> {
-    with_operands_apart(qcx, || plan_expr(qcx, ctx, expr)).0
+    inherited::apart(qcx, || plan_expr(qcx, ctx, expr))
 }
 
 fn expr_unguarded(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, expr: &Expr) -> Result<Typed, SqlError> {
@@ -258,7 +236,7 @@ fn whole_row(ctx: &Ctx<'_>, level: usize, columns: &[usize], at: usize) -> Resul
         .collect();
     let names = columns.iter().zip(&fields);
     let names = names.map(|(c, f)| (ctx.scope.columns[*c].name.clone(), f.names.clone()));
-    let names = FieldNames::new(names);
+    let names = FieldNames::new(names).collated(fields.iter().map(|field| field.collation.clone()));
     let row = record(fields)?.named(names.clone()).at(at);
     let relation = columns
         .first()
@@ -273,10 +251,7 @@ fn whole_row(ctx: &Ctx<'_>, level: usize, columns: &[usize], at: usize) -> Resul
         then: Box::new(HirScalar::null(row.ty.clone())),
         els: Box::new(row.expr),
     };
-    Ok(Typed::new(expr, row.ty)
-        .named(names)
-        .collated(row.collation)
-        .at(at))
+    Ok(Typed::new(expr, row.ty).named(names).at(at))
 }
 
 /// The row of a FROM item, written as `name.*`.
@@ -552,7 +527,8 @@ fn cast(
     let at = typed.position;
     let expr = qcx.coercer().coerce(typed, &to, CastContext::Explicit)?;
     let expr = domain::declared_value(qcx, expr, &declared)?;
-    Ok(Typed::new(expr, to).at(at))
+    let collation = Collation::declared(qcx.session.catalog.collation_of_domain(declared.domain));
+    Ok(Typed::new(expr, to).collated(collation).at(at))
 }
 
 fn case(
@@ -734,9 +710,19 @@ fn collate(
     expr: &Expr,
     collation: &syntax::ast::sql::ObjectName,
 ) -> Result<Typed, SqlError> {
-    let name = known_collation(qcx.session.catalog, collation);
-    let name = name.map_err(|error| error.without_position().at(position_after(expr)))?;
+    let written = Name::new(collation)?;
+    let collation = qcx.session.collation(&written);
+    let collation = collation.map_err(|error| error.without_position().at(position_after(expr)))?;
     let value = plan_expr(qcx, ctx, expr)?;
+    if let Some(id) = collation.object {
+        super::mentions::note_type(
+            qcx,
+            &written,
+            id,
+            collation_sql(qcx.session.catalog, &collation),
+        );
+    }
+    let name = collation.order;
     // Releases that knew only the orders by bytes accepted them for any type.
     if !has_collation(&value.ty) && !is_by_bytes(&name) && name != DEFAULT {
         return Err(not_collatable(&value.ty).at(position_after(expr)));
@@ -760,12 +746,10 @@ pub(crate) fn not(expr: HirScalar) -> HirScalar {
 pub(crate) fn record(fields: Vec<Typed>) -> Result<Typed, SqlError> {
     let types: Vec<SqlType> = fields.iter().map(|f| f.ty.clone()).collect();
     let names = FieldNames::of_row(fields.iter().map(|f| f.names.clone()));
-    let collation = Collation::of_record(&fields);
+    let names = names.collated(fields.iter().map(|field| field.collation.as_column()));
     let args = fields.into_iter().map(|f| f.expr).collect();
     let ty = SqlType::Record(types);
-    Ok(Typed::new(cast::call("make_record", args, ty.clone())?, ty)
-        .named(names)
-        .collated(collation))
+    Ok(Typed::new(cast::call("make_record", args, ty.clone())?, ty).named(names))
 }
 
 /// Whether the sides of a comparison are written as rows.

@@ -31,7 +31,6 @@ use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::routine::{Signature, ValueType};
 use crate::scope::{Scope, ScopeColumn, ascending};
 use crate::types::coerce::Typed;
-use crate::types::collation::Collation;
 use catalog::functions::{TypeRef, UserFunction};
 use overload::Call;
 use plan::mir::ColumnOrder;
@@ -153,7 +152,12 @@ pub(super) fn expression(
     routine::check_is_function(qcx, &call)?;
     if !call.function.returns_set {
         let value = routine::unless_inlined(qcx, ctx, &call, None, || scalar(qcx, ctx, &call))?;
-        return Ok(Some(value.unwrap_or_else(|value| value).at(at)));
+        let value = value.unwrap_or_else(|value| value);
+        return Ok(Some(
+            value
+                .collated(call.result_collation(qcx.session.catalog))
+                .at(at),
+        ));
     }
     qcx.last_table_function.set(at);
     if !ctx.table_functions {
@@ -167,7 +171,12 @@ pub(super) fn expression(
     let array = array.unwrap_or_else(|array| array);
     let names = array.names.clone();
     let element = table_call(qcx, "unnest", vec![array], at)?.into_value();
-    Ok(Some(record::numbered(&element.named(names), 0)?.at(at)))
+    let value = record::numbered(&element.named(names), 0)?;
+    Ok(Some(
+        value
+            .collated(call.result_collation(qcx.session.catalog))
+            .at(at),
+    ))
 }
 
 /// The value for the first row of the body; NULL if it has none.
@@ -196,8 +205,6 @@ fn scalar(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, call: &Call) -> Result<Typed, S
     Ok(Typed {
         expr,
         position: 0,
-        // The value has the collation of the arguments, whatever the body reads.
-        collation: Collation::Default,
         ..typed
     })
 }
@@ -249,7 +256,13 @@ pub(crate) fn as_records(
     let values = (0..arity).map(|at| scope.value_of(at, HirScalar::column(at)));
     let values = Vec::from_iter(values);
     let names = scope.columns.iter().map(|column| column.name.clone());
-    let ty = ValueType::record(names.zip(values.iter().map(ValueType::of_value)));
+    let ty = ValueType::record(
+        names.zip(
+            values
+                .iter()
+                .map(|value| ValueType::of_value(qcx.collations(), value)),
+        ),
+    );
     let order = scope
         .order
         .iter()
@@ -461,7 +474,7 @@ fn with_columns(
         let output = function.outputs().find(|p| !p.name.is_empty());
         (
             vec![output.map_or(&relation, |p| &p.name).clone()],
-            vec![value],
+            vec![value.collated(call.result_collation(qcx.session.catalog))],
         )
     } else {
         (
@@ -488,9 +501,12 @@ fn with_columns(
         None,
         &relation,
     );
+    let collations = Vec::from_iter(values.iter().map(|value| value.collation.as_column()));
     let (hir, mut scope) = as_source(selected(hir, order, values))?;
-    for (column, named) in scope.columns.iter_mut().zip(named.columns) {
+    for ((column, named), collation) in scope.columns.iter_mut().zip(named.columns).zip(collations)
+    {
         *column = ScopeColumn {
+            collation,
             is_function_result: is_value && !with_ordinality,
             ..named
         };

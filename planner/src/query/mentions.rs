@@ -75,10 +75,11 @@ pub struct FieldMention {
     pub place: Range<usize>,
 }
 
-/// The name of a type that a user has made.
+/// The name of a type, a collation or a text search configuration that a user has made.
 #[derive(Clone, Debug)]
 pub struct TypeMention {
     pub id: GlobalId,
+    /// The name of a configuration is a quoted constant, of which only the start is known.
     pub place: Range<usize>,
 }
 
@@ -236,7 +237,7 @@ impl QueryContext<'_> {
     }
 }
 
-/// Notes the name of a user's type.
+/// Notes the name of a user's type or collation.
 pub(crate) fn note_type(qcx: &QueryContext<'_>, name: &Name, id: GlobalId, full_name: String) {
     let (start, end) = (name.position, name.end);
     if start == 0 {

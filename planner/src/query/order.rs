@@ -96,7 +96,9 @@ pub(super) fn with_sort_keys(
         );
         let key = crate::func::sort_key(
             qcx.collations(),
-            Typed::new(column.clone(), ty.ty).collated(collation),
+            scope
+                .value_of(order.column, column.clone())
+                .collated(collation),
         )?;
         if key.expr != column {
             order.column = scope.columns.len();

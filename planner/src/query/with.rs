@@ -16,6 +16,7 @@ use crate::query::order::input::as_source;
 use crate::query::{concrete_outputs, plan_query};
 use crate::scope::{Scope, ScopeColumn, ascending};
 use crate::statement::stages::{calls_routines, place_calls};
+use crate::types::collation::Collation;
 use plan::Mir;
 use repr::{ColumnOrigin, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use std::cell::{Cell, RefCell};
@@ -81,11 +82,13 @@ impl StatementCtes {
         let origins = desc.into_iter().flat_map(|desc| &desc.origins);
         for (column, origin) in scope.columns.iter_mut().zip(origins) {
             column.origin = *origin;
-            if let Some(origin) = origin
-                && let Ok(at) = usize::try_from(origin.number - 1)
-            {
-                column.collate_like(origin.relation, at);
-            }
+        }
+        for (column, name) in scope
+            .columns
+            .iter_mut()
+            .zip(desc.into_iter().flat_map(|desc| &desc.collations))
+        {
+            column.collation = name.clone().map_or_default(Collation::Implicit);
         }
         if kind == GivenRows::Returned {
             scope.order = vec![ascending(scope.columns.len())];

@@ -16,6 +16,7 @@ use super::{
     TriggerValue, Typing, ValueType, VariableInfo, aggregate,
 };
 use crate::signature::described;
+use crate::types::collation::Collation;
 use catalog::Catalog;
 use catalog::functions::{Language, Mode, TypeRef, UserFunction};
 use cursors::BoundCursor;
@@ -104,7 +105,10 @@ pub fn compile(catalog: &Catalog, function: &UserFunction, of: &Signature) -> Re
     let body = parse_body(&function.body.sql)?;
     compiler.block(&body.block)?;
     compiler.end_of_body();
-    Ok(compiler.finish(body.conflict, trigger_values))
+    Ok(Routine {
+        collation: of.collation.clone(),
+        ..compiler.finish(body.conflict, trigger_values)
+    })
 }
 
 impl Compiler {
@@ -141,6 +145,7 @@ impl Compiler {
         Routine {
             returns_any_record: self.returns.is_record() && is_text,
             bound: vec![],
+            collation: Collation::Default,
             program: Arc::new(self.program),
             expressions: self.expressions,
             operations: self.operations,
@@ -175,7 +180,7 @@ impl Compiler {
             } else {
                 Typing::Fixed
             };
-            self.variable(&parameter.name, typing, ty.clone());
+            self.variable(&parameter.name, typing, ty.clone().in_call(&of.collation));
         }
         let (mut arguments, mut inputs) = (FIRST_ARGUMENT.., vec![]);
         let is_sql = function.language == Language::Sql;
@@ -186,7 +191,7 @@ impl Compiler {
                 Some(variable) => variable,
                 None => {
                     let ty = ValueType::of_signature(catalog, &parameter.ty, &of.element);
-                    self.variable(&parameter.name, Typing::Fixed, ty)
+                    self.variable(&parameter.name, Typing::Fixed, ty.in_call(&of.collation))
                 }
             };
             if parameter.mode == Mode::Out && has_argument {
@@ -312,7 +317,7 @@ impl Compiler {
                 inputs.extend((is_fixed || is_part).then_some(target.variable));
                 inputs.extend(of_bindings(&target.bindings));
             }
-            Purpose::Declaration(_, DeclaredAs::Like(like)) => inputs.push(like.variable),
+            Purpose::Declaration(_, DeclaredAs::Like(like), _) => inputs.push(like.variable),
             Purpose::Declaration(..)
             | Purpose::ReturnedRow
             | Purpose::Condition

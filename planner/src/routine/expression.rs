@@ -24,14 +24,18 @@ use crate::query::{QueryContext, numbered_field, root_untyped};
 use crate::session::SessionView;
 use crate::types::cast::{self, CastContext, cast_context};
 use crate::types::coerce::Typed;
+use crate::types::collation::Collation;
 use plan::guard::without_panic;
 use plan::routine::{QUERIED, RESULT, Variable};
 use plan::{KnownFunc, ScalarExpr};
 use repr::error::Result;
 use repr::{Datum, SqlError, SqlState, SqlType};
 use std::sync::Arc;
+use syntax::ast::FunctionType;
 use syntax::ast::Statement;
+use syntax::ast::plpgsql::VariableType;
 use syntax::ast::sql::{AccessExpr, Subscript};
+use syntax::name::Name;
 
 pub struct ExpressionPlan<E = ScalarExpr> {
     pub value: E,
@@ -138,7 +142,12 @@ impl CallScope<'_> {
                 (None, SqlType::Unknown) => read_variable(QUERIED, &SqlType::Text.into()),
                 (None, ty) => read_variable(QUERIED, &ty.clone().into()),
             };
-            (column.name.clone(), value.named(planned.scope.names_of(at)))
+            (
+                column.name.clone(),
+                value
+                    .named(planned.scope.names_of(at))
+                    .collated(column.collation.clone()),
+            )
         });
         Ok((columns.collect(), direct.is_some()))
     }
@@ -259,15 +268,30 @@ impl CallScope<'_> {
             Purpose::Condition => unchanged(convert(qcx, value, &SqlType::Bool.into())?),
             Purpose::Text => unchanged(text_form(qcx, value)?),
             Purpose::ReturnedRow => unchanged(self.returned_row(qcx, value)?),
-            Purpose::Declaration(variable, declared) => {
-                let ty = match declared {
+            Purpose::Declaration(variable, declared, collation) => {
+                let mut ty = match declared {
                     DeclaredAs::Written(written) => {
                         let (ty, named) = ValueType::declared(qcx.session, written)?;
                         named.into_iter().for_each(|id| mention_object(qcx, id));
-                        ty
+                        match written {
+                            VariableType::Named(FunctionType::Named(_)) => {
+                                ty.in_call(&self.routine.collation)
+                            }
+                            VariableType::Named(_)
+                            | VariableType::RowOf(_)
+                            | VariableType::TypeOf(_) => ty,
+                        }
                     }
                     DeclaredAs::Like(like) => self.part(like)?.1,
                 };
+                if let Some(name) = collation {
+                    let collation = qcx.session.collation(&Name::from_folded(name)?)?;
+                    collation
+                        .object
+                        .into_iter()
+                        .for_each(|id| mention_object(qcx, id));
+                    ty = ty.collated(&Collation::declared(Some(&collation)));
+                }
                 let (expr, own) = self.whole(qcx, value, *variable, &ty)?;
                 Ok((expr, Some((*variable, own.unwrap_or(ty)))))
             }
@@ -315,7 +339,7 @@ impl CallScope<'_> {
             }
             Typing::Record | Typing::Any => {
                 let value = qcx.coercer().concrete(value)?;
-                let ty = ValueType::of_value(&value);
+                let ty = ValueType::of_value(qcx.collations(), &value);
                 (value.expr, Some(ty))
             }
         };

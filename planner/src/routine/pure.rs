@@ -369,7 +369,7 @@ impl<'a> BodyPlanner<'a> {
         let (mut values, mut fields) = (vec![], vec![]);
         for (name, value) in columns {
             let value = qcx.coercer().concrete(value)?;
-            fields.push((name, ValueType::of_value(&value)));
+            fields.push((name, ValueType::of_value(qcx.collations(), &value)));
             values.push(value);
         }
         if to != QUERIED {

@@ -2,6 +2,7 @@
 
 use super::ValueType;
 use crate::hir::HirScalar;
+use crate::types::collation::Collation;
 use catalog::Catalog;
 use catalog::functions::{TypeRef, UserFunction};
 use repr::{Datum, GlobalId, SqlError, SqlType, codec};
@@ -18,6 +19,8 @@ pub struct Signature {
     pub(super) arguments: Vec<ValueType>,
     /// The type that `anyelement` resolves to.
     pub(super) element: SqlType,
+    /// The collation of the arguments, which variables have, too.
+    pub(crate) collation: Collation,
     /// The type of the value, or of each one in a set.
     pub result: ValueType,
     /// For CALL: the position of each output's argument as it is written, if there is one.
@@ -72,6 +75,7 @@ impl Signature {
         };
         Signature {
             function: function.id,
+            collation: Collation::Default,
             arguments,
             result,
             element,
@@ -83,6 +87,7 @@ impl Signature {
     pub fn of_trigger(catalog: &Catalog, function: GlobalId, relation: GlobalId) -> Signature {
         Signature {
             function,
+            collation: Collation::Default,
             arguments: vec![],
             element: SqlType::Text,
             result: ValueType::of_rows(catalog, relation),

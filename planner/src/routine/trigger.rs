@@ -86,7 +86,7 @@ impl TableTriggers {
                     condition: condition.transpose()?,
                     body: match trigger.builtin() {
                         Some(builtin) => Some(vector_trigger::body(
-                            builtin, trigger, table, event, &assigned,
+                            catalog, builtin, trigger, table, event, &assigned,
                         )?),
                         None => may_inline
                             .then(|| pure_body(session, table, trigger, event))

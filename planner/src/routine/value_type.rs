@@ -5,7 +5,9 @@ use crate::session::SessionView;
 use crate::signature::current_type;
 use crate::types::DeclaredType;
 use crate::types::coerce::Typed;
+use crate::types::collation::{Collation, Collations, has_collation};
 use crate::types::fields::FieldNames;
+use catalog::collation::DeclaredCollation;
 use catalog::functions::TypeRef;
 use catalog::{Catalog, is_dropped};
 use repr::{GlobalId, RelationDesc, SqlError, SqlState, SqlType};
@@ -16,12 +18,13 @@ use syntax::ast::sql::{ArrayElemTypeDef, DataType, Ident, ObjectName};
 use syntax::name::Name;
 use syntax::parse::fold;
 
-/// A type with the names and the domains that [`SqlType`] leaves out.
+/// A type with the names, the collations and the domains that [`SqlType`] leaves out.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ValueType {
     pub ty: SqlType,
     pub(crate) names: FieldNames,
     pub(crate) domain: Option<GlobalId>,
+    pub(crate) collation: Collation,
     /// The domain of each field, for the rows of a relation. Empty if none has one.
     field_domains: Vec<Option<GlobalId>>,
 }
@@ -38,6 +41,7 @@ impl From<DeclaredType> for ValueType {
             names: FieldNames::of_type(&ty),
             ty,
             domain,
+            collation: Collation::Default,
             field_domains: vec![],
         }
     }
@@ -53,10 +57,11 @@ impl ValueType {
         matches!(&self.ty, SqlType::Record(fields) if fields.is_empty()) && !self.names.are_known()
     }
 
-    pub(crate) fn of_value(value: &Typed) -> ValueType {
-        let plain = ValueType::from(value.ty.clone());
-        match value.names.are_known() {
-            true => plain.named(value.names.clone()),
+    pub(crate) fn of_value(collations: Collations<'_>, value: &Typed) -> ValueType {
+        let plain = ValueType::from(value.ty.clone())
+            .collated(&collations.resolve(&value.collation).as_column());
+        match value.names.are_known() && !FieldNames::of_type(&value.ty).are_known() {
+            true => plain.named(value.names.resolved(collations)),
             false => plain,
         }
     }
@@ -68,15 +73,31 @@ impl ValueType {
         ValueType {
             ty: SqlType::Record(types.iter().map(|field| field.ty.clone()).collect()),
             domain: None,
+            collation: Collation::Default,
             field_domains: domains.filter(|_| has_domain).collect(),
-            names: FieldNames::new(names.into_iter().zip(types.into_iter().map(|of| of.names))),
+            names: FieldNames::new(
+                names
+                    .into_iter()
+                    .zip(types.iter().map(|of| of.names.clone())),
+            )
+            .collated(types.into_iter().map(|of| of.collation)),
         }
     }
 
     /// The type of a query's rows.
     pub fn of_columns(desc: &RelationDesc) -> ValueType {
-        let columns = desc.columns();
-        ValueType::record(columns.map(|(name, column)| (name.to_owned(), column.ty.clone().into())))
+        ValueType::record(desc.columns().enumerate().map(|(at, (name, column))| {
+            let collation = desc
+                .collations
+                .get(at)
+                .cloned()
+                .flatten()
+                .map_or_default(Collation::Implicit);
+            (
+                name.to_owned(),
+                ValueType::from(column.ty.clone()).collated(&collation),
+            )
+        }))
     }
 
     /// The type of a relation's rows, without the columns that are dropped or hidden.
@@ -90,18 +111,27 @@ impl ValueType {
         let visible = columns.filter(|(_, (name, _))| !is_dropped(name));
         ValueType::record(visible.map(|(at, (name, column))| {
             let (ty, domain) = (column.ty.clone(), catalog.rules.domain_of(relation, at));
-            (name.to_owned(), DeclaredType { ty, domain }.into())
+            let declared = DeclaredCollation::of_column(catalog.rules.of(relation), at);
+            (
+                name.to_owned(),
+                ValueType::from(DeclaredType { ty, domain })
+                    .collated(&Collation::declared(declared.as_ref())),
+            )
         }))
     }
 
     /// A type of a signature, in a call where `anyelement` is `element`.
     pub(crate) fn of_signature(catalog: &Catalog, ty: &TypeRef, element: &SqlType) -> ValueType {
-        match ty {
-            TypeRef::Builtin(SqlType::AnyElement) => element.clone().into(),
-            TypeRef::Builtin(SqlType::AnyArray) => element.clone().array_of().into(),
-            TypeRef::Row(relation) => ValueType::of_rows(catalog, *relation),
-            other => current_type(catalog, other).into(),
+        match (ty.instance(element), ty) {
+            (Some(instance), _) => instance.into(),
+            (None, TypeRef::Row(relation)) => ValueType::of_rows(catalog, *relation),
+            (None, other) => ValueType::of_declared(catalog, current_type(catalog, other)),
         }
+    }
+
+    fn of_declared(catalog: &Catalog, ty: DeclaredType) -> ValueType {
+        let collation = Collation::declared(catalog.collation_of_domain(ty.domain));
+        ValueType::from(ty).collated(&collation)
     }
 
     /// Resolves the type in a declaration. Also returns the user's type or relation that it names.
@@ -116,7 +146,9 @@ impl ValueType {
         match ty {
             VariableType::Named(written @ FunctionType::Named(named)) => {
                 let reference = session.type_ref(written).ok();
-                let ty = session.declared_type(named).map(ValueType::from);
+                let ty = session
+                    .declared_type(named)
+                    .map(|ty| ValueType::of_declared(session.catalog, ty));
                 let ty = ty.or_else(|error| match reference {
                     Some(TypeRef::Record) => Ok(ValueType::unassigned()),
                     Some(TypeRef::Cursor) => Ok(SqlType::Text.into()),
@@ -181,6 +213,20 @@ impl ValueType {
         ValueType { names, ..self }
     }
 
+    /// Gives the type a collation, if it has text.
+    pub(crate) fn collated(mut self, collation: &Collation) -> ValueType {
+        if has_collation(&self.ty) {
+            self.collation = collation.clone();
+        }
+        self
+    }
+
+    /// The type in a call whose arguments have this collation, which takes the place of the type's own.
+    pub(crate) fn in_call(self, collation: &Collation) -> ValueType {
+        let collation = collation.or(&self.collation);
+        self.collated(&collation)
+    }
+
     /// The types of the fields; none if this is no record.
     pub(crate) fn fields(&self) -> impl Iterator<Item = ValueType> {
         let types = self.ty.fields().unwrap_or_default().iter().enumerate();
@@ -192,7 +238,8 @@ impl ValueType {
             });
             match self.names.fields().get(at) {
                 Some(field) if field.names.are_known() => plain.named(field.names.clone()),
-                Some(_) | None => plain,
+                Some(field) => plain.collated(&field.collation),
+                None => plain,
             }
         })
     }
@@ -213,6 +260,8 @@ impl ValueType {
     }
 
     pub(crate) fn value(&self, expr: crate::hir::HirScalar) -> Typed {
-        Typed::new(expr, self.ty.clone()).named(self.names.clone())
+        Typed::new(expr, self.ty.clone())
+            .named(self.names.clone())
+            .collated(self.collation.clone())
     }
 }

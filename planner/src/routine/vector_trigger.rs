@@ -2,9 +2,10 @@
 
 use super::trigger::visible_columns;
 use crate::names::item_desc;
+use crate::statement::definition::stored::stored_view_session;
 use crate::types::cast::is_string;
-use catalog::Item;
 use catalog::triggers::{BuiltinTrigger, Event, Timing, Trigger};
+use catalog::{Catalog, Item};
 use plan::scalar::func::configuration_named;
 use plan::{Func, ScalarExpr};
 use repr::error::Result;
@@ -13,6 +14,7 @@ use repr::{Datum, SqlError, SqlState, SqlType};
 /// The new row with its vector, from the old row and the new one. An UPDATE that assigns none of the texts
 /// leaves the vector alone.
 pub(crate) fn body(
+    catalog: &Catalog,
     builtin: BuiltinTrigger,
     trigger: &Trigger,
     table: &Item,
@@ -49,10 +51,23 @@ pub(crate) fn body(
     let new = |at: usize| ScalarExpr::Column(desc.types.len() + at);
     let vector = column(vector, "tsvector", |ty| *ty == SqlType::TsVector)?;
     let configuration = match builtin {
-        BuiltinTrigger::UpdateVector => ScalarExpr::literal(
-            Datum::Oid(configuration_named(configuration)?.oid()),
-            SqlType::RegConfig,
-        ),
+        BuiltinTrigger::UpdateVector => stored_view_session(catalog, table.id, |session| {
+            Ok(
+                match session
+                    .user_configuration(configuration)?
+                    .and_then(|object| object.as_configuration())
+                {
+                    Some(mapping) => ScalarExpr::literal(
+                        Datum::Bytes(&crate::func::configuration::packed(mapping)),
+                        SqlType::Bytea,
+                    ),
+                    None => ScalarExpr::literal(
+                        Datum::Oid(configuration_named(configuration)?.oid()),
+                        SqlType::RegConfig,
+                    ),
+                },
+            )
+        })?,
         BuiltinTrigger::UpdateVectorByColumn => new(column(configuration, "regconfig", |ty| {
             *ty == SqlType::RegConfig
         })?),

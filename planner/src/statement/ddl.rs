@@ -19,6 +19,7 @@ pub mod sequence;
 pub mod table;
 pub(super) mod taken;
 pub(crate) mod temporary;
+pub(crate) mod text_object;
 pub mod timestamp_interval;
 pub mod trigger;
 pub mod ttl;

@@ -70,7 +70,7 @@ fn select_with(
         if statement.as_of.is_some() {
             read_at_any_time(planner);
         }
-        let mut parts = query::root(planner, &statement.query)?.into_parts()?;
+        let mut parts = query::root(planner, &statement.query)?.into_parts(planner.collations())?;
         let locked = take_locked_rows(planner);
         let (mir, sequences) = match lower_parts(planner, &mut parts) {
             Ok((mir, calls)) if !sequence_use(planner).by_row || !has_session_calls(&mir) => {
@@ -81,7 +81,8 @@ fn select_with(
             }
             Err(_) if sequence_use(planner).by_row && locked.is_none() => {
                 planner.take_effects();
-                parts = root_in_order(planner, &statement.query)?.into_parts()?;
+                parts =
+                    root_in_order(planner, &statement.query)?.into_parts(planner.collations())?;
                 let (mir, steps) = lower_in_steps(planner, &mut parts)?;
                 (mir, Some(Effect::Steps(steps)))
             }
@@ -129,7 +130,7 @@ fn lower_with_routines(
         planner.take_effects();
         reset_sequence_use(planner);
         let plan = if in_order { root_in_order } else { query::root };
-        plan(planner, query)?.into_parts()
+        plan(planner, query)?.into_parts(planner.collations())
     };
     *parts = again(true)?;
     if !is_locking && let Ok((mir, steps)) = lower_in_steps(planner, parts) {
@@ -234,6 +235,7 @@ pub(super) fn plan_subscribe(
             desc,
             order_by,
             with_sort_keys,
+            scope,
         } = subscribed(scx.session, planner, &subscribe.relation)?;
         let as_of = as_of(planner, subscribe.as_of.as_ref())?;
         let up_to = subscribe
@@ -241,10 +243,17 @@ pub(super) fn plan_subscribe(
             .as_ref()
             .map(|e| time(planner, e, "UP TO"))
             .transpose()?;
+        let sort_key = |column| {
+            let value = scope.value_of(column, crate::hir::HirScalar::column(column));
+            let order = planner.collations().order_of(&value)?;
+            order
+                .map(|order| crate::lower::lower_scalar(order.key(value).expr, &desc.types))
+                .transpose()
+        };
         let envelope = subscribe
             .envelope
             .as_ref()
-            .map(|clause| Envelope::plan(clause, &desc));
+            .map(|clause| Envelope::plan(clause, &desc, sort_key));
         Ok(SubscribePlan {
             envelope: envelope.transpose()?,
             mir,
@@ -273,6 +282,7 @@ pub(super) fn plan_subscribe(
 
 /// See the fields of [`SubscribePlan`].
 struct Subscribed {
+    scope: crate::scope::Scope,
     mir: plan::Mir,
     desc: repr::RelationDesc,
     order_by: Vec<ColumnOrder>,
@@ -286,14 +296,14 @@ fn subscribed(
 ) -> Result<Subscribed, SqlError> {
     planner.inlining.is_maintained.set(true);
     let mut with_sort_keys = None;
-    let (hir, desc, order_by) = match relation {
+    let (hir, desc, order_by, scope) = match relation {
         SubscribeRelation::Name(name) => {
             let name = Name::new(name)?;
             let relation = session.resolve(&name)?;
             let desc = relation.desc().map_err(|e| e.at(name.position))?;
             note_read(planner, relation.id(), &Columns::All);
-            let (rows, _) = visible_rows(planner, &relation, relation_hir(&relation, "")?)?;
-            (rows, desc, vec![])
+            let (rows, scope) = visible_rows(planner, &relation, relation_hir(&relation, "")?)?;
+            (rows, desc, vec![], scope)
         }
         SubscribeRelation::Query(query) => {
             let (hir, mut scope) = query::ordered_relation(planner, query)?;
@@ -311,9 +321,9 @@ fn subscribed(
                 with_sort_keys = Some((lower(hir)?, scope.order));
             }
             let order = order.into_iter();
-            let (hir, desc) = query::without_sort_keys((hir, scope));
+            let (hir, desc) = query::without_sort_keys((hir, scope.clone()));
             let order_by = order.take_while(|key| key.column < desc.arity()).collect();
-            (hir, desc, order_by)
+            (hir, desc, order_by, scope)
         }
     };
     Ok(Subscribed {
@@ -321,6 +331,7 @@ fn subscribed(
         desc,
         order_by,
         with_sort_keys,
+        scope,
     })
 }
 

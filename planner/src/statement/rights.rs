@@ -562,7 +562,11 @@ impl<'a> Authorizer<'a> {
             DdlPlan::External(plan) => self.check_external(plan),
             DdlPlan::Ingest(plan) => self.check_ingest(plan),
             // These statements check their own privileges, which depend on their clauses.
-            DdlPlan::Role(_) | DdlPlan::Drop(_) | DdlPlan::Function(_) => Ok(()),
+            DdlPlan::Role(_)
+            | DdlPlan::Drop(_)
+            | DdlPlan::Function(_)
+            | DdlPlan::PutTextObject { .. }
+            | DdlPlan::DropTextObjects { .. } => Ok(()),
             // Planned again when the query is known.
             DdlPlan::CreateTableFromPrepared { .. } => Ok(()),
             // About the session itself.
@@ -856,6 +860,13 @@ pub(super) fn name_of(catalog: &Catalog, on: &Subject) -> String {
             let external = catalog.externals.get(*id);
             let kind = external.map_or("object", |external| kind_of(external).name());
             named(kind, external.map(|external| external.name.as_str()))
+        }
+        Subject::TextObject(id) => {
+            let object = catalog.text_objects.get(*id);
+            named(
+                object.map_or("object", |of| of.kind().name()),
+                object.map(|of| of.name.as_str()),
+            )
         }
         Subject::Function(id) => named(
             "function",

@@ -1,12 +1,14 @@
 //! Typed expressions, and bringing them to a type.
 
 use super::cast::{self, CastContext, cast_context};
-use super::collation::{Collation, Collations, has_collation};
+use super::collation::{Collation, has_collation};
 use super::fields::FieldNames;
 use crate::hir::HirScalar;
 use crate::params::ParamTypes;
 use crate::query::expr::operands::Operands;
-use crate::query::mentions::{EnumMention, Mentions};
+use crate::query::mentions::{EnumMention, Mentions, TypeMention};
+use crate::session::SessionView;
+use catalog::text_objects::TextObject;
 use plan::KnownFunc;
 use plan::scalar::EvalCtx;
 use repr::format::{read_datum, to_text};
@@ -44,11 +46,7 @@ impl Typed {
 
     /// Gives the value a collation, if its type has one.
     pub fn collated(mut self, collation: Collation) -> Typed {
-        let fits = match collation {
-            Collation::OfFields(_) => self.ty.fields().is_some(),
-            _ => has_collation(&self.ty),
-        };
-        if fits {
+        if has_collation(&self.ty) {
             self.collation = collation;
         }
         self
@@ -86,7 +84,7 @@ impl Typed {
 pub struct Coercer<'a> {
     pub params: &'a RefCell<ParamTypes>,
     pub eval: &'a EvalCtx,
-    pub collations: Collations<'a>,
+    pub session: &'a SessionView<'a>,
     /// Collects the quoted constants that mean something else under other settings; nobody asks
     /// about those of a statement that only runs.
     pub rewritten: Option<&'a RefCell<Vec<LiteralRewrite>>>,
@@ -272,6 +270,11 @@ impl Coercer<'_> {
             }
             HirScalar::Literal(Ok(row), _) => match row.iter().next() {
                 Some(Datum::String(text)) => {
+                    if concrete == SqlType::RegConfig
+                        && let Some(object) = self.session.user_configuration(text)?
+                    {
+                        return Ok(self.user_configuration(object, position));
+                    }
                     let value = self.parse_literal(text, &concrete, context)?;
                     self.note_meaning(text, &value, &concrete, context, position);
                     self.note_enum(&value, &concrete, position);
@@ -333,7 +336,7 @@ impl Coercer<'_> {
         let plain = Coercer {
             params: self.params,
             eval: &EvalCtx::default(),
-            collations: self.collations,
+            session: self.session,
             rewritten: None,
             stored: self.stored,
             mentions: None,
@@ -344,6 +347,23 @@ impl Coercer<'_> {
                 .borrow_mut()
                 .push(LiteralRewrite { position, text });
         }
+    }
+
+    /// The value of a constant that names a user's configuration. A stored text gets its full name.
+    fn user_configuration(&self, object: &TextObject, position: usize) -> HirScalar {
+        if let Some(rewritten) = self.rewritten {
+            let text = super::text_object::full_name(self.session.catalog, object);
+            rewritten
+                .borrow_mut()
+                .push(LiteralRewrite { position, text });
+        }
+        if let Some(mentions) = self.mentions {
+            mentions.borrow_mut().types.push(TypeMention {
+                id: object.id,
+                place: position..position,
+            });
+        }
+        HirScalar::literal(Datum::Oid(object.id.oid()), SqlType::RegConfig)
     }
 
     fn note_enum(&self, value: &HirScalar, ty: &SqlType, position: usize) {

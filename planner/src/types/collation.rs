@@ -10,61 +10,54 @@
 
 use super::cast::is_collatable;
 use super::coerce::Typed;
-use crate::hir::HirScalar;
+use super::fields::FieldNames;
+use super::text_order::TextOrder;
+use crate::session::SessionView;
 use catalog::Catalog;
-use catalog::collation::collation_of;
-use repr::{Datum, Feature, GlobalId, SqlError, SqlState, SqlType};
+use catalog::collation::{DeclaredCollation, collation_of};
+use catalog::text_objects::TextObjectKind;
+use repr::{Feature, GlobalId, SqlError, SqlState, SqlType};
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use syntax::ast::position;
 use syntax::ast::sql::ObjectName;
-use syntax::parse::fold;
+use syntax::name::{Name, quote};
 
 /// Stands for all collations that order by bytes, so that they do not conflict with each other.
 const BY_BYTES: &str = "C";
 pub const DEFAULT: &str = "default";
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Collation {
     #[default]
     Default,
-    /// That of a relation's column, which [`Collations::resolve`] looks up.
+    /// That of a relation's column or of a composite type's field, which [`Collations::resolve`] looks up.
     OfColumn(GlobalId, usize),
     Implicit(Arc<str>),
     /// Two implicit ones. That is an error only where the text is ordered.
     Conflict(Arc<[Arc<str>; 2]>),
     Explicit(Arc<str>),
-    /// A record has no collation, but its fields keep theirs.
-    OfFields(Arc<[Collation]>),
 }
 
 impl Collation {
-    /// The collation that COLLATE gives, for a [known name](known_collation).
+    /// The collation that COLLATE gives, for a built-in name.
     pub fn explicit(name: &str) -> Collation {
         Collation::Explicit(if is_by_bytes(name) { BY_BYTES } else { name }.into())
     }
 
-    pub fn of_record(fields: &[Typed]) -> Collation {
-        if fields
-            .iter()
-            .any(|field| has_collation(&field.ty) || field.collation != Collation::Default)
-        {
-            Collation::OfFields(
-                fields
-                    .iter()
-                    .map(|field| field.collation.as_column())
-                    .collect(),
-            )
-        } else {
-            Collation::Default
-        }
+    /// The collation of a column, a domain or a variable with this declaration.
+    pub fn declared(declared: Option<&DeclaredCollation>) -> Collation {
+        declared.map_or_default(|declared| Collation::explicit(&declared.order).as_column())
     }
 
+    /// This collation, or the other one in place of the default.
     #[must_use]
-    pub fn of_field(&self, field: usize) -> Collation {
-        match self {
-            Collation::OfFields(fields) => fields.get(field).cloned().unwrap_or_default(),
-            _ => Collation::Default,
+    pub fn or(&self, other: &Collation) -> Collation {
+        if *self == Collation::Default {
+            other
+        } else {
+            self
         }
+        .clone()
     }
 
     /// The collation of an output column, as the query around it sees it.
@@ -90,24 +83,69 @@ pub fn has_collation(ty: &SqlType) -> bool {
     }
 }
 
-/// The name of a collation as the catalog has it.
-///
-/// # Errors
-/// If there is no such collation, or some nodes do not know it.
-pub(crate) fn known_collation(catalog: &Catalog, name: &ObjectName) -> Result<String, SqlError> {
-    let parts = Vec::from_iter(name.0.iter().filter_map(|part| part.as_ident()));
-    let written = parts.last().map_or_else(String::new, |ident| fold(ident));
-    let found = match parts.as_slice() {
-        [_] => collation_named(catalog, &written),
-        [schema, _] if fold(schema) == crate::session::PG_CATALOG => {
-            collation_named(catalog, &written)
+impl SessionView<'_> {
+    pub fn collations(&self) -> Collations<'_> {
+        Collations::new(self.catalog, self.database)
+    }
+
+    /// The collation that a name means. Built-in ones come first.
+    ///
+    /// # Errors
+    /// If there is no such collation, or some nodes do not know it.
+    pub(crate) fn collation(&self, name: &Name) -> Result<DeclaredCollation, SqlError> {
+        let built_in = match name.schema.as_deref() {
+            None | Some(crate::session::PG_CATALOG) => collation_named(self.catalog, &name.name),
+            Some(_) => Err(no_collation(&name.to_string())),
+        };
+        built_in
+            .map(|order| DeclaredCollation {
+                order,
+                object: None,
+            })
+            .or_else(|error| {
+                let object = self.find_text_object(TextObjectKind::Collation, name)?;
+                let order = object
+                    .and_then(|object| object.as_collation())
+                    .ok_or_else(|| error.at(name.position))?;
+                Ok(DeclaredCollation {
+                    order: order.to_owned(),
+                    object: object.map(|object| object.id),
+                })
+            })
+    }
+
+    /// The collation of a column, a domain or a field of this type: the one `given`, or else that of its domain.
+    /// `None` for the default.
+    ///
+    /// # Errors
+    /// If there is no such collation, or the type has no text.
+    pub(crate) fn declared_collation(
+        &self,
+        ty: &SqlType,
+        domain: Option<GlobalId>,
+        given: Option<&ObjectName>,
+    ) -> Result<Option<DeclaredCollation>, SqlError> {
+        let Some(name) = given.map(Name::new).transpose()? else {
+            return Ok(self.catalog.collation_of_domain(domain).cloned());
+        };
+        let collation = self.collation(&name)?;
+        if !has_collation(ty) {
+            return Err(not_collatable(ty).at(name.position));
         }
-        _ => Err(no_collation(&written)),
-    };
-    found.map_err(|error| error.at(parts.first().map_or(0, |ident| position(ident.span))))
+        Ok(Some(collation)
+            .filter(|collation| collation.object.is_some() || collation.order != DEFAULT))
+    }
 }
 
-/// The same for a name without a schema.
+/// A collation as SQL names it for every session.
+pub(crate) fn collation_sql(catalog: &Catalog, collation: &DeclaredCollation) -> String {
+    match collation.object.and_then(|id| catalog.text_objects.get(id)) {
+        Some(object) => super::text_object::full_name(catalog, object),
+        None => quote(&collation.order),
+    }
+}
+
+/// The name of a built-in collation as the catalog has it.
 pub(crate) fn collation_named(catalog: &Catalog, written: &str) -> Result<String, SqlError> {
     Ok(match written {
         "c" => "C",
@@ -119,6 +157,19 @@ pub(crate) fn collation_named(catalog: &Catalog, written: &str) -> Result<String
         name => return Err(SqlError::needs_upgrade(&format!("collation \"{name}\""))),
     }
     .to_owned())
+}
+
+/// The built-in collation with the order of one that a PostgreSQL server has described.
+pub fn of_upstream(catalog: &Catalog, name: &str) -> Option<String> {
+    let of_icu = name
+        .strip_suffix("-x-icu")
+        .map(collation::name_of_icu_locale);
+    collation_named(catalog, of_icu.as_deref().unwrap_or(name)).ok()
+}
+
+/// Whether two built-in collations have the same order.
+pub fn have_same_order(a: &str, b: &str) -> bool {
+    collation::locale_of(a) == collation::locale_of(b)
 }
 
 fn no_collation(name: &str) -> SqlError {
@@ -145,6 +196,14 @@ impl<'a> Collations<'a> {
         Collations { catalog, database }
     }
 
+    /// The collation of a value whose type is `name`. Unlike other text, it sorts by bytes in every database.
+    pub(crate) fn of_name(self, collation: &Collation) -> Collation {
+        match self.resolve(collation) {
+            Collation::Default if self.default().is_some() => Collation::Implicit(BY_BYTES.into()),
+            other => other,
+        }
+    }
+
     fn default(self) -> Option<&'a str> {
         self.catalog
             .default_collation(self.catalog.database_by_name(self.database)?.id)
@@ -153,9 +212,11 @@ impl<'a> Collations<'a> {
     pub fn resolve(self, collation: &Collation) -> Collation {
         let (relation, column) = match collation {
             Collation::OfColumn(relation, column) => (relation, column),
-            Collation::OfFields(_) => return Collation::Default,
             other => return other.clone(),
         };
+        if let Some(composite) = self.catalog.types.get(*relation) {
+            return Collation::declared(composite.collation(*column));
+        }
         match collation_of(self.catalog.rules.of(*relation), *column) {
             Some(name) => Collation::explicit(name).as_column(),
             None if self.catalog.settings.is_empty() => Collation::Default,
@@ -206,7 +267,7 @@ impl<'a> Collations<'a> {
     pub fn name(self, collation: &Collation) -> Result<Option<Arc<str>>, SqlError> {
         match self.resolve(collation).as_column() {
             Collation::Implicit(name) | Collation::Explicit(name) => Ok(Some(name)),
-            Collation::Default | Collation::OfColumn(..) | Collation::OfFields(_) => Ok(None),
+            Collation::Default | Collation::OfColumn(..) => Ok(None),
             Collation::Conflict(names) => {
                 let ([a, b], message) = (
                     &*names,
@@ -221,71 +282,84 @@ impl<'a> Collations<'a> {
         }
     }
 
-    /// How values of a type are ordered in a collation. `None`: by the values themselves.
+    /// The [collations of a result](repr::RelationDesc::collations). A conflict counts as the default.
+    pub fn of_result<'c>(
+        self,
+        columns: impl Iterator<Item = &'c Collation>,
+    ) -> Vec<Option<Arc<str>>> {
+        let mut names = vec![];
+        for (at, name) in columns
+            .enumerate()
+            .filter_map(|(at, column)| Some((at, self.name(column).ok()??)))
+        {
+            names.resize(at, None);
+            names.push(Some(name));
+        }
+        names
+    }
+
+    /// How values of a type are ordered, if these operands are converted to it. `None`: by the values themselves.
     ///
     /// # Errors
     /// 42P22 for a conflict.
-    pub fn order(self, collation: &Collation, ty: &SqlType) -> Result<Option<TextOrder>, SqlError> {
-        if !has_collation(ty) {
-            return Ok(None);
+    pub fn order<'t>(
+        self,
+        operands: impl IntoIterator<Item = &'t Typed>,
+        ty: &SqlType,
+    ) -> Result<Option<TextOrder>, SqlError> {
+        let operands = operands
+            .into_iter()
+            .map(|operand| (&operand.collation, &operand.names));
+        self.order_of_part(&Vec::from_iter(operands), ty)
+    }
+
+    /// The order of one value.
+    pub fn order_of(self, value: &Typed) -> Result<Option<TextOrder>, SqlError> {
+        self.order([value], &value.ty)
+            .map_err(|error| error.at(value.position))
+    }
+
+    fn order_of_part(
+        self,
+        operands: &[(&Collation, &FieldNames)],
+        ty: &SqlType,
+    ) -> Result<Option<TextOrder>, SqlError> {
+        if let SqlType::Array(element) = ty {
+            return self.order_of_part(operands, element);
         }
-        let name = self.name(collation)?;
-        let name = name
+        if let Some(fields) = ty.fields() {
+            let of_type = FieldNames::of_type(ty);
+            let records = match of_type.are_known() {
+                true => vec![&of_type],
+                false => operands.iter().map(|(_, names)| *names).collect(),
+            };
+            let orders = fields.iter().enumerate().map(|(at, ty)| {
+                let fields = records.iter().filter_map(|names| names.fields().get(at));
+                self.order_of_part(
+                    &Vec::from_iter(fields.map(|field| (&field.collation, &field.names))),
+                    ty,
+                )
+            });
+            return Ok(TextOrder::of_fields(orders.collect::<Result<_, _>>()?));
+        }
+        let own = if has_collation(ty) {
+            self.name(
+                &operands
+                    .iter()
+                    .try_fold(Collation::Default, |all, (one, _)| self.merge(&all, one))?,
+            )?
+        } else if *ty == SqlType::Jsonb {
+            // As in PostgreSQL, its strings have the default of the database.
+            None
+        } else {
+            return Ok(None);
+        };
+        let name = own
             .as_deref()
             .or_else(|| self.default().filter(|_| *ty != SqlType::Name));
         Ok(name
             .filter(|name| !is_by_bytes(name))
             .and_then(collation::locale_of)
-            .map(TextOrder))
-    }
-
-    /// The order of one value.
-    pub fn order_of(self, value: &Typed) -> Result<Option<TextOrder>, SqlError> {
-        self.order(&value.collation, &value.ty)
-            .map_err(|error| error.at(value.position))
-    }
-}
-
-/// The order of a locale.
-#[derive(PartialEq, Eq)]
-pub struct TextOrder(String);
-
-impl TextOrder {
-    /// A value that sorts as the text, or the array of texts, does in this order.
-    pub fn key(&self, value: Typed) -> Typed {
-        let ty = key_type(&value.ty);
-        self.call("collation_key", value, ty)
-    }
-
-    /// The same with the value itself, for an operation that returns one of the values that it compares.
-    pub fn pair(&self, value: Typed) -> Typed {
-        let ty = SqlType::Record(vec![key_type(&value.ty), value.ty.clone()]);
-        self.call("collation_pair", value, ty)
-    }
-
-    /// The value in a [pair](TextOrder::pair).
-    pub fn value_of(pair: HirScalar, ty: SqlType) -> Typed {
-        let second = HirScalar::literal(Datum::Int32(1), SqlType::Int32);
-        Typed::new(
-            HirScalar::call("record_get", vec![pair, second], ty.clone()),
-            ty,
-        )
-    }
-
-    fn call(&self, func: &str, value: Typed, ty: SqlType) -> Typed {
-        let locale = HirScalar::literal(Datum::String(&self.0), SqlType::Text);
-        let is_padded = HirScalar::bool(value.ty.without_padding().is_some());
-        Typed::new(
-            HirScalar::call(func, vec![value.expr, locale, is_padded], ty.clone()),
-            ty,
-        )
-        .at(value.position)
-    }
-}
-
-fn key_type(ty: &SqlType) -> SqlType {
-    match ty {
-        SqlType::Array(_) => SqlType::Bytea.array_of(),
-        _ => SqlType::Bytea,
+            .map(TextOrder::Locale))
     }
 }

@@ -1,7 +1,8 @@
-//! The names of a record's fields. The type `record` does not have them; they go with the
+//! The names and collations of a record's fields. The type `record` does not have them; they go with the
 //! expression. Composite types have their own.
 
-use repr::SqlType;
+use super::collation::{Collation, Collations, has_collation};
+use repr::{GlobalId, SqlType};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -15,13 +16,20 @@ pub struct Field {
     pub name: String,
     /// The nested field names, if this field is a record.
     pub names: FieldNames,
+    pub collation: Collation,
 }
 
 impl FieldNames {
     pub fn new(fields: impl IntoIterator<Item = (String, FieldNames)>) -> FieldNames {
         let fields = fields.into_iter();
         FieldNames(Some(
-            fields.map(|(name, names)| Field { name, names }).collect(),
+            fields
+                .map(|(name, names)| Field {
+                    name,
+                    names,
+                    collation: Collation::Default,
+                })
+                .collect(),
         ))
     }
 
@@ -29,9 +37,17 @@ impl FieldNames {
     pub fn of_type(ty: &SqlType) -> FieldNames {
         match ty {
             SqlType::Array(element) => FieldNames::of_type(element),
-            SqlType::Composite(ty) => {
-                let fields = ty.names.iter().zip(&ty.types);
-                FieldNames::new(fields.map(|(name, ty)| (name.clone(), FieldNames::of_type(ty))))
+            SqlType::Composite(composite) => {
+                let fields = composite.names.iter().zip(&composite.types).enumerate();
+                let fields = fields.map(|(at, (name, ty))| Field {
+                    name: name.clone(),
+                    names: FieldNames::of_type(ty),
+                    collation: match has_collation(ty) {
+                        true => Collation::OfColumn(GlobalId(composite.oid.into()), at),
+                        false => Collation::Default,
+                    },
+                });
+                FieldNames(Some(fields.collect()))
             }
             _ => FieldNames::default(),
         }
@@ -41,6 +57,30 @@ impl FieldNames {
     pub fn of_row(fields: impl IntoIterator<Item = FieldNames>) -> FieldNames {
         let fields = (1..).zip(fields);
         FieldNames::new(fields.map(|(number, names)| (format!("f{number}"), names)))
+    }
+
+    /// The same fields with these collations.
+    #[must_use]
+    pub fn collated(mut self, collations: impl IntoIterator<Item = Collation>) -> FieldNames {
+        for (field, collation) in self.0.iter_mut().flat_map(Arc::make_mut).zip(collations) {
+            field.collation = collation;
+        }
+        self
+    }
+
+    /// The same fields with [resolved](Collations::resolve) collations, which can be compared.
+    #[must_use]
+    pub fn resolved(&self, collations: Collations<'_>) -> FieldNames {
+        let field = |field: &Field| Field {
+            name: field.name.clone(),
+            names: field.names.resolved(collations),
+            collation: collations.resolve(&field.collation),
+        };
+        FieldNames(
+            self.0
+                .as_ref()
+                .map(|fields| fields.iter().map(field).collect()),
+        )
     }
 
     pub fn are_known(&self) -> bool {

@@ -16,6 +16,7 @@ mod policy;
 mod role;
 mod sequence;
 mod subscription;
+mod text_object;
 mod trigger;
 mod types;
 
@@ -36,6 +37,7 @@ pub use sqlparser::ast as sql;
 use sqlparser::ast::{DataType, Expr, Ident, ObjectName, Query};
 pub use sqlparser::tokenizer::Span;
 use std::sync::Arc;
+pub use text_object::{MappingChange, TextObjectChange, TextObjectStatement};
 pub use trigger::{CreateTrigger, NamedTriggers, TriggerAction, TriggerStatement};
 pub use types::{
     Attribute, AttributeChange, DomainOption, LabelPlace, TypeChange, TypeKeyword, TypeStatement,
@@ -206,6 +208,7 @@ pub enum Statement {
         payload: String,
     },
     Type(Box<TypeStatement>),
+    TextObject(Box<TextObjectStatement>),
     Function(Box<FunctionStatement>),
     Role(Box<RoleStatement>),
     /// About secrets and connections.
@@ -678,6 +681,7 @@ pub enum CommentOn {
         relation: ObjectName,
     },
     Function(FunctionName),
+    TextObject(catalog::text_objects::TextObjectKind, ObjectName),
     DomainConstraint {
         name: Ident,
         domain: ObjectName,

@@ -83,18 +83,27 @@ impl Name {
     pub fn from_idents(parts: &[&Ident]) -> Result<Name, SqlError> {
         let position = parts.first().map_or(0, |i| ast::position(i.span));
         let folded: Vec<String> = parts.iter().map(|i| fold(i)).collect();
-        let (database, schema, name) = match folded.as_slice() {
+        Ok(Name {
+            position,
+            end: parts.last().map_or(0, |i| i.span.end.column as usize),
+            ..Name::from_folded(&folded).map_err(|error| error.at(position))?
+        })
+    }
+
+    /// A name without a place in the text.
+    pub fn from_folded(folded: &[String]) -> Result<Name, SqlError> {
+        let (database, schema, name) = match folded {
             [name] => (None, None, name),
             [schema, name] => (None, Some(schema), name),
             [database, schema, name] => (Some(database), Some(schema), name),
-            _ => return Err(improper(&folded.join(".")).at(position)),
+            _ => return Err(improper(&folded.join("."))),
         };
         Ok(Name {
             database: database.cloned(),
             schema: schema.cloned(),
             name: name.clone(),
-            position,
-            end: parts.last().map_or(0, |i| i.span.end.column as usize),
+            position: 0,
+            end: 0,
         })
     }
 }

@@ -517,6 +517,9 @@ fn drop_statement(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     if parser.accept(&["TRIGGER"]) {
         return ddl::trigger::drop_trigger(parser);
     }
+    if let Some(kind) = ddl::text_object::text_object_keyword(parser) {
+        return ddl::text_object::drop_text_object(parser, kind);
+    }
     if parser.accept(&["POLICY"]) {
         return access::policy::drop_policy(parser);
     }
@@ -731,10 +734,9 @@ fn unsupported_after(parser: &mut StatementParser<'_>, verb: &str) -> Parse<Stat
 
 /// The same after ALTER and DROP: a syntax error also if there is no such kind of object.
 fn unsupported_kind(parser: &mut StatementParser<'_>, verb: &str) -> Parse<Statement> {
-    const KINDS: [&str; 22] = [
+    const KINDS: [&str; 21] = [
         "ACCESS",
         "CAST",
-        "COLLATION",
         "CONNECTION",
         "CONVERSION",
         "DEFAULT",
@@ -783,6 +785,18 @@ fn object_kind(parser: &mut StatementParser<'_>) -> Option<ObjectKind> {
         .into_iter()
         .find(|(words, _)| parser.accept(words))
         .map(|(_, kind)| kind)
+}
+
+/// One or more elements with commas between them.
+fn list<T>(
+    parser: &mut StatementParser<'_>,
+    element: fn(&mut StatementParser<'_>) -> Parse<T>,
+) -> Parse<Vec<T>> {
+    let mut all = vec![element(parser)?];
+    while parser.accept_token(&Token::Comma) {
+        all.push(element(parser)?);
+    }
+    Ok(all)
 }
 
 fn cascade(parser: &mut StatementParser<'_>) -> bool {

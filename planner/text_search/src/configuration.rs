@@ -1,17 +1,30 @@
 //! A configuration says which dictionary each kind of token goes to.
 
-use crate::Dictionary;
 use crate::parser::{Token, TokenKind, Tokens};
+use crate::{Dictionary, UNACCENT, unaccent};
+use repr::SqlError;
 use repr::search::LEXEME_BYTES_MAX;
-use repr::{SqlError, SqlState};
 use std::borrow::Cow;
 
 const SIMPLE_OID: u32 = 3748;
 const STEPS_PER_WORD: usize = 200;
 
-/// A built-in configuration: `simple`, or that of a language.
+/// A packed mapping has four bytes for each kind of token: the OID of its dictionary or zero, and this bit.
+const REMOVES_ACCENTS: u32 = 1 << 31;
+
+/// The dictionary of each kind of token.
 #[derive(Clone, Copy, Debug)]
-pub struct Configuration {
+pub struct Configuration(Mapping);
+
+#[derive(Clone, Copy, Debug)]
+enum Mapping {
+    BuiltIn(BuiltInConfiguration),
+    Packed([u32; TokenKind::COUNT]),
+}
+
+/// The configuration `simple`, or that of a language.
+#[derive(Clone, Copy, Debug)]
+pub struct BuiltInConfiguration {
     words: Dictionary,
 }
 
@@ -24,20 +37,13 @@ pub(crate) struct AnalyzedToken<'a> {
     pub lexeme: Option<Cow<'a, str>>,
 }
 
-impl Configuration {
-    pub fn all() -> impl Iterator<Item = Configuration> {
-        Dictionary::all().map(|words| Configuration { words })
+impl BuiltInConfiguration {
+    pub fn all() -> impl Iterator<Item = BuiltInConfiguration> {
+        Dictionary::all().map(|words| BuiltInConfiguration { words })
     }
 
-    /// # Errors
-    /// 42704.
-    pub fn by_oid(oid: u32) -> Result<Configuration, SqlError> {
-        Configuration::all()
-            .find(|of| of.oid() == oid)
-            .ok_or_else(|| {
-                let message = format!("text search configuration with OID {oid} does not exist");
-                SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-            })
+    pub fn by_oid(oid: u32) -> Option<BuiltInConfiguration> {
+        BuiltInConfiguration::all().find(|of| of.oid() == oid)
     }
 
     pub fn oid(self) -> u32 {
@@ -79,6 +85,52 @@ impl Configuration {
             K::Blank | K::Tag | K::Protocol | K::Entity => None,
         }
     }
+}
+
+impl From<BuiltInConfiguration> for Configuration {
+    fn from(built_in: BuiltInConfiguration) -> Configuration {
+        Configuration(Mapping::BuiltIn(built_in))
+    }
+}
+
+impl Configuration {
+    /// The form in which plans hold a user's configuration. `dictionaries` gives the OIDs for a kind of token.
+    ///
+    /// Every dictionary but `unaccent` recognizes all tokens, so the ones after it are never asked.
+    pub fn pack<'a>(dictionaries: impl Fn(TokenKind) -> &'a [u32]) -> Vec<u8> {
+        let entries = TokenKind::all().map(|kind| {
+            let listed = dictionaries(kind);
+            match listed.iter().position(|oid| *oid != UNACCENT.0) {
+                None => 0,
+                Some(0) => listed[0],
+                Some(at) => listed[at] | REMOVES_ACCENTS,
+            }
+        });
+        entries.flat_map(u32::to_le_bytes).collect()
+    }
+
+    /// `None` unless [`Configuration::pack`] has made the bytes.
+    pub fn unpack(bytes: &[u8]) -> Option<Configuration> {
+        let entries: [[u8; 4]; TokenKind::COUNT] = bytes.as_chunks().0.try_into().ok()?;
+        Some(Configuration(Mapping::Packed(
+            entries.map(u32::from_le_bytes),
+        )))
+    }
+
+    /// `None` if tokens of this kind are no words.
+    pub fn dictionary(&self, kind: TokenKind) -> Option<Dictionary> {
+        match &self.0 {
+            Mapping::BuiltIn(built_in) => built_in.dictionary(kind),
+            Mapping::Packed(entries) => {
+                Dictionary::by_oid(entries[kind as usize] & !REMOVES_ACCENTS)
+            }
+        }
+    }
+
+    /// Whether tokens of this kind pass through `unaccent` before their dictionary.
+    pub fn removes_accents(&self, kind: TokenKind) -> bool {
+        matches!(&self.0, Mapping::Packed(entries) if entries[kind as usize] & REMOVES_ACCENTS != 0)
+    }
 
     /// Shows the tokens of a text, but for those that are too long for a lexeme. Returns the number of words.
     pub(crate) fn analyze<'a>(
@@ -97,7 +149,18 @@ impl Configuration {
                 position += 1;
                 crate::spend(STEPS_PER_WORD)?;
             }
-            let lexeme = dictionary.and_then(|dictionary| dictionary.lexeme(token.text));
+            let lexeme = dictionary.and_then(|dictionary| {
+                if self.removes_accents(token.kind) && !token.text.is_ascii() {
+                    let plain = unaccent(token.text);
+                    // Some symbols become several letters.
+                    let lexeme = dictionary
+                        .lexeme(&plain)
+                        .filter(|lexeme| lexeme.len() <= LEXEME_BYTES_MAX);
+                    lexeme.map(|lexeme| Cow::Owned(lexeme.into_owned()))
+                } else {
+                    dictionary.lexeme(token.text)
+                }
+            });
             see(AnalyzedToken {
                 token,
                 position,

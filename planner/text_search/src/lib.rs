@@ -26,13 +26,15 @@ pub mod query;
 pub mod rank;
 mod rewrite;
 pub mod trigram;
+mod unaccent;
 pub mod vector;
 
-pub use configuration::Configuration;
+pub use configuration::{BuiltInConfiguration, Configuration};
 pub use dictionary::Dictionary;
 pub use document::Document;
 pub use matching::{EffortSink, matches};
 pub use rewrite::rewrite;
+pub use unaccent::{UNACCENT, unaccent};
 
 /// Names the libraries that decide which lexemes a text has. The root `Cargo.toml` pins them.
 pub const LIBRARY_VERSIONS: &str = "rust-stemmers 1.2.0, stop-words 0.10.2";

@@ -21,6 +21,7 @@ pub mod privileges;
 pub mod roles;
 pub mod rules;
 pub mod temporary;
+pub mod text_objects;
 pub mod triggers;
 pub mod types;
 

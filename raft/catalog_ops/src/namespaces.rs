@@ -80,6 +80,7 @@ pub fn drop_schema(catalog: &mut Catalog, id: SchemaId) -> Result<(), CatalogOpE
     let has_secrets = catalog.externals.iter().any(|s| s.schema == id);
     if has_types
         || has_secrets
+        || catalog.text_objects.iter().any(|of| of.schema == id)
         || catalog.functions.iter().any(|f| f.schema == id)
         || catalog.items.values().any(|item| item.schema == id)
     {

@@ -62,6 +62,7 @@ pub fn drop_role(catalog: &mut Catalog, id: RoleId) -> Result<(), CatalogOpError
     let owns = catalog.items.values().any(|item| item.owner == id)
         || catalog.types.iter().any(|ty| ty.owner == id)
         || catalog.functions.iter().any(|f| f.owner == id)
+        || catalog.text_objects.iter().any(|of| of.owner == id)
         || catalog.externals.iter().any(|s| s.owner == id);
     let has_policy = catalog
         .policies()

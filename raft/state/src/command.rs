@@ -579,6 +579,10 @@ pub enum CatalogOp {
         database: DatabaseId,
         is_template: bool,
     },
+    /// Creates the collation or text search configuration, or replaces the one with the same id. This operation and
+    /// the next are proposed from feature level 4 on.
+    PutTextObject(Arc<catalog::text_objects::TextObject>),
+    DropTextObjects(Vec<GlobalId>),
 }
 
 impl CatalogOp {

@@ -312,9 +312,9 @@ fn refusals_say_what_to_write_instead() {
                 "one table",
             ),
             (
-                "create collation german (locale = 'de_DE')",
+                "create collation german (provider = icu, locale = 'de', deterministic = false)",
                 "0A000",
-                "COLLATE",
+                "citext",
             ),
             (
                 "alter table t add primary key (a) with (fillfactor = 90)",

@@ -79,6 +79,10 @@ fn a_database_keeps_its_default_collation() {
                 "acorn Birch Willow"
             );
             assert_eq!(column(&own, "select * from first").await, "acorn|2");
+            let as_json = "select name from trees order by jsonb_build_array(name)";
+            assert_eq!(column(&own, as_json).await, "acorn Birch Willow");
+            let of_names = "select 'a'::name < 'B'::text, 'a'::name::text < 'B'";
+            assert_eq!(column(&own, of_names).await, "f|f");
             assert_eq!(column(&own, "show lc_collate").await, "en_US.UTF-8");
             assert_eq!(
                 column(&own, r#"select 'a' < 'B', 'a' < 'B' collate "C""#).await,
@@ -101,6 +105,27 @@ fn a_database_keeps_its_default_collation() {
                 .await,
             "22023"
         );
+    });
+}
+
+#[test]
+fn changes_within_a_timestamp_sort_in_their_collation() {
+    run(async {
+        let node = Node::start();
+        let sql = node
+            .sql_after(r#"create table t (a text collate "de-x-icu"); insert into t values ('B'), ('ä'), ('a'), (null)"#)
+            .await;
+        for rows in ["t", "(select a || '' as a from t)"] {
+            all(&sql, &["begin", &format!("declare c cursor for subscribe {rows} within timestamp order by a desc nulls last")]).await;
+            let changes = column(&sql, "fetch 4 c").await;
+            let values = Vec::from_iter(
+                changes
+                    .split(' ')
+                    .filter_map(|change| change.rsplit('|').next()),
+            );
+            assert_eq!(values[..3], ["B", "ä", "a"], "{changes}");
+            all(&sql, &["rollback"]).await;
+        }
     });
 }
 
@@ -132,6 +157,8 @@ fn collations_wait_for_all_nodes_to_know_them() {
             r#"create view v as select a collate "de-x-icu" from t"#,
             r#"create index on t (a collate "de-x-icu")"#,
             "create database d locale 'en_US.UTF-8'",
+            r#"create collation bytes from "C""#,
+            "create text search configuration own (copy = simple)",
         ] {
             assert_eq!(sql.state(statement).await, "0A000", "{statement}");
         }

@@ -61,6 +61,69 @@ fn searches_read_few_rows_of_a_table_on_disk_after_a_restart() {
 }
 
 #[test]
+fn a_configuration_of_a_user_serves_indexes_views_and_copies_of_its_database() {
+    let mut node = Node::start_with(|launch| launch.args(&["--tail-bytes", "16kB"]));
+    let session = async |node: &Node, database: &str| {
+        let target = harness::Target {
+            dbname: database.to_owned(),
+            ..node.server.target()
+        };
+        target.connect().await.expect("a session")
+    };
+    run(async {
+        let sql = node.sql_after("create database shop").await;
+        let statements = [
+            "create text search configuration plain (copy = french);
+             alter text search configuration plain alter mapping for word with unaccent, french_stem;
+             create collation numbers (provider = icu, locale = 'und-u-kn');
+             create domain label as text collate numbers;
+             create table docs (id int primary key, body label)",
+            "insert into docs select i, 'Hôtel w' || i from generate_series(1, 3000) i",
+            "create index on docs using gin (to_tsvector('plain', body))",
+            "create materialized view hits as select count(*), max(body) from docs where to_tsvector('plain', body) @@ 'hotel'",
+        ];
+        all(&session(&node, "shop").await, &statements).await;
+        all(
+            &sql,
+            &["create database copy template shop", "drop database shop"],
+        )
+        .await;
+    });
+    node.crash();
+    run(async {
+        let sql = session(&node, "copy").await;
+        all(
+            &sql,
+            &[
+                "insert into docs values (0, 'Hötels élysée')",
+                "set default_text_search_config = plain",
+            ],
+        )
+        .await;
+        assert_eq!(
+            column(&sql, "select * from hits").await,
+            "3001|Hötels élysée"
+        );
+        all(&sql, &["prepare find(regconfig) as select id from docs where to_tsvector($1, body) @@ to_tsquery($1, 'Élysée')"]).await;
+        assert_eq!(column(&sql, "execute find('plain')").await, "0");
+        let query = "select id from docs where to_tsvector(body) @@ to_tsquery('Élysée')";
+        assert_eq!(column(&sql, query).await, "0");
+        let (rows, plan) = rows_read(&sql, query).await;
+        assert!(rows < 10, "{plan}");
+        assert_eq!(sql.state("drop collation numbers").await, "2BP01");
+        all(&sql, &["create role guest", "set role guest"]).await;
+        for statement in [
+            "create collation own from numbers",
+            "alter text search configuration plain drop mapping for word",
+            "comment on collation numbers is 'mine'",
+            "drop collation numbers",
+        ] {
+            assert_eq!(sql.state(statement).await, "42501", "{statement}");
+        }
+    });
+}
+
+#[test]
 fn binary_values_are_those_of_postgresql() {
     run(async {
         let node = Node::start();

@@ -213,12 +213,16 @@ const BASE_TYPE: &str = "with recursive below (oid, typmod, arrays, depth) as (
   select case b.arrays when 0 then t.oid when 1 then t.typarray else 0 end as oid, b.typmod
   from (select * from below order by depth desc limit 1) b join pg_type t on t.oid = b.oid offset 0";
 
-/// The name of the collation of column `a`, unless it compares bytes or code points.
-const COLLATION: &str = "select name from pg_collation o, pg_database d,
+/// The name that the collation of column `a` would have here, unless it compares bytes or code points. The columns
+/// with ICU's locale differ between versions.
+const COLLATION: &str = "select case provider when 'i' then icu || '-x-icu' else libc end
+    || case when o.collisdeterministic then '' else ' (nondeterministic)' end
+  from pg_collation o, pg_database d,
     lateral (select case o.collprovider when 'd' then d.datlocprovider else o.collprovider end,
-      case o.collprovider when 'd' then d.datcollate else o.collcollate end) l (provider, locale),
-    lateral (select case when o.collprovider <> 'd' then o.collname::text when provider = 'i' then 'ICU' else locale end) m (name)
-  where o.oid = a.attcollation and d.datname = current_database() and (provider = 'i' or provider = 'c' and locale !~ '^(C|POSIX)($|[.])')";
+      case o.collprovider when 'd' then d.datcollate else o.collcollate end,
+      case o.collprovider when 'd' then coalesce(to_jsonb(d) ->> 'daticulocale', to_jsonb(d) ->> 'datlocale')
+        else coalesce(to_jsonb(o) ->> 'colliculocale', to_jsonb(o) ->> 'colllocale') end) l (provider, libc, icu)
+  where o.oid = a.attcollation and d.datname = current_database() and (provider = 'i' or provider = 'c' and libc !~ '^(C|POSIX)($|[.])')";
 
 /// The published columns, and those of the key. Generated columns were listed, but never sent,
 /// before version 18. `e` is the type without domains and arrays.

@@ -87,7 +87,7 @@ pub struct FoundColumn {
     pub altered_by: u32,
     /// The column's value in rows that were stored before it was added.
     pub missing_value: Option<String>,
-    /// The column's collation, if that orders text otherwise than this database.
+    /// The column's collation, unless that orders by bytes.
     pub collation: Option<String>,
     /// A built-in type that columns have from feature level 4 on.
     pub newer_type: Option<SqlType>,

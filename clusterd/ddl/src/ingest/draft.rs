@@ -1,5 +1,6 @@
 //! The changes of the catalog that a statement about a source makes, whatever its kind.
 
+mod collations;
 mod enums;
 mod wanted;
 
@@ -20,7 +21,6 @@ use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use state::command::CatalogOp;
 use state::progress::Progress;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(super) struct Draft<'a> {
@@ -102,14 +102,6 @@ impl<'a> Draft<'a> {
         if !names.is_empty() {
             self.warn(format!("{problem}: {}", names.join(", ")), Some(hint));
         }
-    }
-
-    pub fn warn_of_collations(&mut self, names: BTreeSet<String>) {
-        self.warn_of_all(
-            "text is compared by its bytes here, but has another collation upstream",
-            &Vec::from_iter(names),
-            "ORDER BY, min, max and comparisons of text can have other results than upstream. Use COLLATE in queries and views.",
-        );
     }
 
     pub fn take_refusals(&mut self) -> Refusals {

@@ -45,6 +45,8 @@ pub(super) struct Migration {
     /// One for each column of `origin`.
     pub types: Vec<SqlType>,
     pub key: Vec<usize>,
+    /// The collations of the new columns.
+    pub collations: Vec<catalog::rules::Rule>,
     pub copies: bool,
 }
 
@@ -354,11 +356,12 @@ impl Migration {
                 self.rename(attempt, from, to, point)?;
             }
         }
-        let rules = with_origin(
+        let mut rules = with_origin(
             catalog_of(attempt, point).rules.of(self.table),
             Some(&self.origin),
             copies,
         );
+        rules.extend(self.collations);
         let op = CatalogOp::SetRules {
             table: self.table,
             rules,

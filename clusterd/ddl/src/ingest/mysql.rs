@@ -65,7 +65,7 @@ pub(super) async fn ingest(
             tables.insert(id, table);
             Ok(())
         })?;
-        draft.warn_of_collations(collations);
+        draft.warn_of_collations(collations, false);
         draft.warn_of_all(
             "columns of types that are not supported arrive as text",
             &as_text,
@@ -164,6 +164,7 @@ fn successor(
             .map(|column| column.ty.clone())
             .collect(),
         key: table.key.clone(),
+        collations: vec![],
         copies,
     };
     Ok((table, migration))

@@ -3,6 +3,7 @@
 use super::await_upstream;
 use super::draft::{ComparedTable, Draft, copied_columns};
 use super::migration::{self, Migration, Obstacles, Refusals};
+use catalog::rules::Rule;
 use connect::postgres::{
     Found, FoundTable, SinkTable, Source, StandbyRole, Successor, Table, Wishes, check_copy,
 };
@@ -10,6 +11,7 @@ use connector_config::postgres::{parts, sinks_into, source, stored};
 use connector_config::{UpstreamContext, sink_id, to_sql_error};
 use host::Clock;
 use planner::statement::{IngestPlan, NewTable, WantedTable};
+use planner::types::collation::has_collation;
 use repr::error::Result;
 use repr::{Feature, GlobalId, Notice, SchemaId, SqlError, SqlState};
 use session::Attempt;
@@ -137,7 +139,7 @@ impl Comparison<'_> {
             &self.as_text,
             "They compare and sort as text. EXCLUDE COLUMNS leaves columns out.",
         );
-        draft.warn_of_collations(self.collations);
+        draft.warn_of_collations(self.collations, true);
         Ok(if draft.is_automatic() {
             BTreeMap::new()
         } else {
@@ -184,12 +186,14 @@ impl Comparison<'_> {
             parts(other).is_some_and(|(other, _)| other.oid == table.oid)
         })?;
         self.find_types(draft, &mut table, None, found, wanted.into.0)?;
+        let collations = self.new_collations(draft, &table, 0, found, wanted.into.0);
         let id = draft.create(NewTable {
             into: wanted.into,
             columns: copied_columns(table.columns.iter().map(|c| (&c.name, &c.ty)), &table.key),
             key: table.key.clone(),
             origin: stored(&table, draft.level()),
         })?;
+        draft.set_collations(id, &collations);
         self.copied.insert(id, table);
         Ok(())
     }
@@ -258,10 +262,36 @@ impl Comparison<'_> {
                 .map(|column| column.ty.clone())
                 .collect(),
             key: table.key.clone(),
+            collations: self.new_collations(draft, &table, old.columns.len(), found, own.schema),
             copies: copy_because.is_some(),
         };
         self.copied.insert(own.id, table);
         Ok(Some(migration))
+    }
+
+    /// The rules for the collations of the columns from `first` on. Notes those that will sort differently.
+    fn new_collations(
+        &mut self,
+        draft: &Draft<'_>,
+        table: &Table,
+        first: usize,
+        found: &FoundTable,
+        schema: SchemaId,
+    ) -> Vec<Rule> {
+        let mut rules = vec![];
+        for (at, column) in table.columns.iter().enumerate().skip(first) {
+            let Some(upstream) = found
+                .column(&column.name)
+                .filter(|of| of.own_type().is_some_and(|ty| has_collation(&ty)))
+            else {
+                continue;
+            };
+            match draft.collation_rule(schema, at, upstream.collation.as_deref()) {
+                Ok(rule) => rules.extend(rule),
+                Err(name) => self.collations.extend([name]),
+            }
+        }
+        rules
     }
 
     /// Gives enums their types, and notes the new columns whose values mean something else here.
@@ -278,9 +308,6 @@ impl Comparison<'_> {
                 continue;
             };
             let before = old.and_then(|old| old.columns.get(at));
-            if before.is_none() {
-                self.collations.extend(upstream.collation.clone());
-            }
             if table
                 .tracking
                 .as_ref()

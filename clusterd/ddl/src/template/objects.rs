@@ -8,6 +8,7 @@ use catalog::grants::DefaultsOf;
 use catalog::item::keys_of;
 use catalog::rules::{Attribute, Part, Rule};
 use catalog::security::{Policy, RelationSecurity};
+use catalog::text_objects::TextObject;
 use catalog::triggers::Trigger;
 use catalog::types::{TypeKind, UserType};
 use catalog::{Catalog, Database, Item, ItemKind, Plan, Schema, Subject};
@@ -65,6 +66,7 @@ impl<'a> DatabaseCopy<'a> {
         let mut ids = BTreeSet::from_iter(copy.schemas.iter().map(|id| id.0).chain([template.0]));
         ids.extend(copy.old_types().flat_map(|ty| ty.ids()).map(|id| id.0));
         ids.extend(copy.old_functions().map(|function| function.id.0));
+        ids.extend(copy.old_text_objects().map(|object| object.id.0));
         for item in copy.items() {
             let constraints = catalog
                 .rules
@@ -199,7 +201,11 @@ impl<'a> DatabaseCopy<'a> {
                 }
                 Rule::Declared(declared) => match &mut declared.part {
                     Part::Index(index) => *index = self.id(*index),
-                    Part::Table | Part::Column(_) => {}
+                    Part::Table | Part::Column(_) => {
+                        if let Attribute::UserCollation(id, _) = &mut declared.with {
+                            *id = self.id(*id);
+                        }
+                    }
                 },
             }
         }
@@ -228,6 +234,21 @@ impl<'a> DatabaseCopy<'a> {
         }
     }
 
+    fn old_text_objects(&self) -> impl Iterator<Item = &'a Arc<TextObject>> {
+        self.catalog
+            .text_objects
+            .iter()
+            .filter(|object| self.schemas.contains(&object.schema))
+    }
+
+    pub fn text_objects(&self) -> impl Iterator<Item = TextObject> {
+        self.old_text_objects().map(|old| TextObject {
+            id: self.id(old.id),
+            schema: self.schema(old.schema),
+            ..TextObject::clone(old)
+        })
+    }
+
     fn old_types(&self) -> impl Iterator<Item = &'a Arc<UserType>> {
         self.catalog
             .types
@@ -250,7 +271,12 @@ impl<'a> DatabaseCopy<'a> {
                     }
                 }
             }
+            let mut collations = old.collations.clone();
+            for collation in collations.iter_mut().flatten() {
+                collation.object = collation.object.map(|id| self.id(id));
+            }
             UserType {
+                collations,
                 id: self.id(old.id),
                 array: self.id(old.array),
                 schema: self.schema(old.schema),
@@ -352,6 +378,7 @@ impl<'a> DatabaseCopy<'a> {
             Subject::Schema(id) if self.schemas.contains(id) => Subject::Schema(self.schema(*id)),
             Subject::Type(id) => Subject::Type(new(id)?),
             Subject::Function(id) => Subject::Function(new(id)?),
+            Subject::TextObject(id) => Subject::TextObject(new(id)?),
             Subject::Policy(id) => Subject::Policy(new(id)?),
             Subject::Trigger(id) => Subject::Trigger(new(id)?),
             Subject::Schema(_)
@@ -370,9 +397,12 @@ impl<'a> DatabaseCopy<'a> {
                 is_array,
             },
             TypeRef::Row(id) => TypeRef::Row(self.id(*id)),
-            TypeRef::Builtin(_) | TypeRef::Record | TypeRef::Trigger | TypeRef::Cursor => {
-                old.clone()
-            }
+            TypeRef::Builtin(_)
+            | TypeRef::Record
+            | TypeRef::Trigger
+            | TypeRef::Cursor
+            | TypeRef::AnyRange
+            | TypeRef::AnyMultirange => old.clone(),
         }
     }
 

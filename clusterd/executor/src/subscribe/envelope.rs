@@ -8,15 +8,23 @@
 
 use plan::finishing::compare_columns;
 use plan::mir::ColumnOrder;
+use plan::scalar::EvalCtx;
 use planner::plans::Envelope;
-use repr::{Datum, Diff, Row, Timestamp};
+use repr::{Datum, Diff, Row, RowArena, Timestamp};
 
 pub(super) type Update = (Timestamp, Row, Diff);
 
 /// The rows of an upsert begin with their state.
 pub(super) fn apply(envelope: &Envelope, updates: &[Update]) -> Vec<Update> {
+    let (mut sort_keys, ctx, arena) = (&[][..], EvalCtx::default(), RowArena::new());
     let order = match envelope {
-        Envelope::Ordered(order) => order.clone(),
+        Envelope::Ordered {
+            order,
+            sort_keys: keys,
+        } => {
+            sort_keys = keys;
+            order.clone()
+        }
         Envelope::Upsert { key, .. } => key
             .iter()
             .map(|&column| ColumnOrder {
@@ -27,10 +35,12 @@ pub(super) fn apply(envelope: &Envelope, updates: &[Update]) -> Vec<Update> {
             .collect(),
     };
     let mut sorted = Vec::from_iter(updates.iter().map(|update| {
-        (
-            Vec::from_iter(update.1.iter().chain([Datum::Int64(update.2)])),
-            update,
-        )
+        let mut values = Vec::from_iter(update.1.iter().chain([Datum::Int64(update.2)]));
+        for key in sort_keys {
+            let key = key.eval(&ctx, &values, &arena);
+            values.push(key.expect("a sort key can only exceed the limits of a statement"));
+        }
+        (values, update)
     }));
     let compare = |left: &(Vec<Datum<'_>>, &Update), right: &(Vec<Datum<'_>>, &Update)| {
         left.1

@@ -2,6 +2,7 @@
 
 use catalog::rules::Rule;
 use catalog::{Catalog, Item};
+use planner::statement::ddl::function::callers::may_call;
 use planner::statement::view_collations;
 use repr::error::Result;
 use repr::{Feature, SqlError, SqlState};
@@ -92,7 +93,10 @@ fn may_have_new_collations(catalog: &Catalog, view: &Item) -> bool {
             .any(|rule| rule.as_collation().is_some())
             || catalog.default_collation_of(id).is_some()
     };
-    sql.contains("COLLATE")
+    sql.to_ascii_lowercase().contains("collate")
+        || catalog.types.iter().any(|ty| !ty.collations.is_empty())
+        // A function may return the rows of a table.
+        || may_call(catalog, sql) && catalog.rules.iter().any(|(table, _)| has_collations(table))
         || view
             .depends_on
             .iter()

@@ -26,6 +26,7 @@ fn is_drop(op: &CatalogOp) -> bool {
             | CatalogOp::DropRole(_)
             | CatalogOp::DropTypes(_)
             | CatalogOp::DropFunctions(_)
+            | CatalogOp::DropTextObjects(_)
             | CatalogOp::DropExternals(_)
     )
 }
@@ -58,6 +59,10 @@ fn keeps_size(op: &CatalogOp, catalog: &Catalog) -> bool {
         CatalogOp::ChangeType(new) => {
             (catalog.types.get(new.id)).is_some_and(|old| old.owner != new.owner)
         }
+        CatalogOp::PutTextObject(new) => catalog
+            .text_objects
+            .get(new.id)
+            .is_some_and(|old| old.owner != new.owner),
         // Also a new value of a secret.
         CatalogOp::PutExternal(new) => catalog.externals.get(new.id).is_some(),
         other => matches!(

@@ -141,6 +141,9 @@ impl<'a> AccessMode<'a> {
             DdlPlan::Function(plan) => writes(plan.tag),
             DdlPlan::Role(plan) => writes(plan.tag),
             DdlPlan::External(plan) => writes(plan.tag),
+            DdlPlan::PutTextObject { tag, .. } | DdlPlan::DropTextObjects { tag, .. } => {
+                writes(tag)
+            }
             // The upstream server is asked meanwhile.
             DdlPlan::CreateSink(item) => {
                 let is_new = item.sink().is_some_and(|sink| sink.as_of == 0);
@@ -293,6 +296,7 @@ pub fn needs_read_point(statement: &Statement) -> bool {
         | Statement::CreateSequence(_)
         | Statement::AlterSequence(_)
         | Statement::Type(_)
+        | Statement::TextObject(_)
         | Statement::Function(_)
         | Statement::Role(_)
         | Statement::External(_)

@@ -21,6 +21,8 @@ pub struct SourceSettings {
     pub enums: Vec<FollowedEnum>,
     /// The OIDs of the PostgreSQL tables in `seen` that are not followed. They stay out under any name.
     pub skipped: BTreeSet<u32>,
+    /// KEEP COLLATIONS.
+    pub keeps_collations: bool,
 }
 
 /// An enum type here that stands for one of PostgreSQL.

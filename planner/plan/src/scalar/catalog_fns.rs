@@ -75,6 +75,7 @@ pub enum Visible {
     Type,
     Function,
     Collation,
+    Configuration,
     Operator,
 }
 
@@ -490,6 +491,7 @@ pub(super) static TABLE: &[FuncDef] = &[
     array_out!(RegConfig, "ts_configuration_array_out").since(Level(4)),
     array_out!(RegDictionary, "ts_dictionary_array_out").since(Level(4)),
     // All objects of text search are in pg_catalog.
+    visible!(Configuration, "pg_ts_config_is_visible").since(Level(4)),
     FuncDef::strict("ts_object_is_visible", |_, _, _, _| Ok(Datum::TRUE)).since(Level(4)),
     to_reg!(Class, "to_regclass"),
     to_reg!(Type, "to_regtype"),

@@ -32,6 +32,7 @@ pub mod deferred;
 mod enumeration;
 mod inet;
 mod json;
+mod json_strings;
 mod known;
 mod libraries;
 mod number;

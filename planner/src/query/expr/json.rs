@@ -397,7 +397,13 @@ fn row_as(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, expr: &Expr) -> Result<Option<T
         .names
         .iter()
         .map(|name| (name.clone(), FieldNames::default()));
-    let names = FieldNames::new(names);
+    let collations = crate::routine::ValueType::of_rows(qcx.session.catalog, relation.id()).names;
+    let names = FieldNames::new(names).collated(
+        collations
+            .fields()
+            .iter()
+            .map(|field| field.collation.clone()),
+    );
     let with_domains = row_with_domains(qcx.session, &relation);
     let ty = (with_domains.clone()).unwrap_or_else(|| SqlType::Record(types.clone()));
     if matches!(&**inner, Expr::Value(value) if value.value == Value::Null) {

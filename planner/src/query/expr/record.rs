@@ -66,7 +66,7 @@ pub fn numbered(value: &Typed, i: usize) -> Result<Typed, SqlError> {
     let names = own.map(|field| field.names.clone()).unwrap_or_default();
     Ok(Typed::new(expr, ty)
         .named(names)
-        .collated(value.collation.of_field(i))
+        .collated(own.map_or_default(|field| field.collation.clone()))
         .at(value.position))
 }
 

@@ -665,9 +665,7 @@ fn quantified_array(
         })?;
     let is_like = name.ends_with("like");
     let order = match symbol {
-        "<" | "<=" | ">" | ">=" => qcx
-            .collations()
-            .order(&qcx.collations().of_all([&value, &array])?, &ty)?,
+        "<" | "<=" | ">" | ">=" => qcx.collations().order([&value, &array], &ty)?,
         _ => None,
     };
     let ty = if is_like { SqlType::Text } else { ty };

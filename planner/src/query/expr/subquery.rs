@@ -26,8 +26,7 @@ fn nested_query(
     ctx: &Ctx<'_>,
     query: &Query,
 ) -> Result<(Hir, Scope), SqlError> {
-    let planned =
-        super::with_operands_apart(qcx, || plan_query(qcx, query, Env::inside(ctx), false)).0?;
+    let planned = super::inherited::apart(qcx, || plan_query(qcx, query, Env::inside(ctx), false))?;
     let planned = concrete_outputs(qcx, planned)?;
     as_relation(planned)
 }

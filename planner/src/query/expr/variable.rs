@@ -31,7 +31,11 @@ pub(crate) fn variable(
             VariableAccess::OuterRow => ty.value(HirScalar::column(index).shifted(ctx.levels())),
         };
         for field in fields {
-            let (at, _) = field_of(binding.name(), &ValueType::of_value(&value), field)?;
+            let (at, _) = field_of(
+                binding.name(),
+                &ValueType::of_value(qcx.collations(), &value),
+                field,
+            )?;
             value = record::numbered(&value, at)?;
         }
         return Ok(Some(value));

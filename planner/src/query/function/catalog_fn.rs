@@ -143,16 +143,14 @@ pub(crate) fn call_function(
             let ty =
                 crate::types::common_type(&Vec::from_iter(args.iter().map(|arg| arg.ty.clone())));
             if let Some(ty) = ty
-                && let Some(order) = qcx
-                    .collations()
-                    .order(&qcx.collations().of_all(&args)?, &ty)?
+                && let Some(order) = qcx.collations().order(&args, &ty)?
             {
                 let (values, ty) = qcx.coercer().unify(args, place)?;
                 let pairs = values
                     .into_iter()
                     .map(|value| order.pair(Typed::new(value, ty.clone())));
                 let extreme = unified(qcx, func, place, pairs.collect())?;
-                return Ok(crate::types::collation::TextOrder::value_of(
+                return Ok(crate::types::text_order::TextOrder::value_of(
                     extreme.expr,
                     ty,
                 ));

@@ -35,9 +35,9 @@ pub(super) fn hypothetical(
     }
     let (mut given, mut fields, mut order) = (vec![], vec![], String::new());
     for (value, (key, direction)) in row.into_iter().zip(keys) {
-        let collation = qcx.collations().of_all([&value, &key])?;
-        let (pair, ty) = qcx.coercer().unify(vec![value, key], "WITHIN GROUP")?;
-        let text_order = qcx.collations().order(&collation, &ty)?;
+        let operands = [value, key];
+        let (pair, ty) = qcx.coercer().unify(operands.to_vec(), "WITHIN GROUP")?;
+        let text_order = qcx.collations().order(&operands, &ty)?;
         let mut pair =
             pair.into_iter()
                 .map(|expr| match (Typed::new(expr, ty.clone()), &text_order) {

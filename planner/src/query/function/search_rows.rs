@@ -79,13 +79,17 @@ pub(super) fn call(
         false => (qcx.coercer().try_coerce(arg, &ty, CastContext::Implicit))
             .map_err(|_| func::no_function(rows.name(), &given, at)),
     };
+    let mut args = args
+        .into_iter()
+        .zip([first, Text])
+        .map(coerce)
+        .collect::<Result<Vec<_>, _>>()?;
+    if rows == SearchRows::Analysis {
+        args[0] = func::configuration::constant(qcx.session, args[0].clone());
+    }
     Ok(TableCall {
         func: TableFunc::Search(rows),
-        args: args
-            .into_iter()
-            .zip([first, Text])
-            .map(coerce)
-            .collect::<Result<_, _>>()?,
+        args,
         returns,
     })
 }

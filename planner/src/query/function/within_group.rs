@@ -143,7 +143,7 @@ pub(super) fn within_group(
         filter,
         missing,
     )?;
-    Ok(crate::types::collation::TextOrder::value_of(pair.expr, ty).at(at))
+    Ok(crate::types::text_order::TextOrder::value_of(pair.expr, ty).at(at))
 }
 
 /// The mode of the values, or their percentile for a fraction.

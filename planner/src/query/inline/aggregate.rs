@@ -63,7 +63,8 @@ pub(super) fn call(
     let state = ValueType::of_signature(catalog, &aggregate.state, &call.element);
     let args = vec![inputs.expr, HirScalar::null(state.ty.clone())];
     let arguments = vec![ValueType::from(inputs.ty).named(names), state];
-    let signature = Signature::new(catalog, function, arguments, call.element.clone(), None);
+    let mut signature = Signature::new(catalog, function, arguments, call.element.clone(), None);
+    signature.collation = call.collation_in_body();
     let value = value_of(qcx, ctx, function, &signature, args).map_err(|error| error.at(at))?;
     Ok(Some(call.with_names(value).at(at)))
 }

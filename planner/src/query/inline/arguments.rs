@@ -29,7 +29,7 @@ pub(super) fn placeholders(call: &Call) -> Vec<Typed> {
         };
         Typed::new(expr, arg.ty.clone())
             .named(arg.names.clone())
-            .collated(arg.collation.clone())
+            .collated(call.collation_in_body())
     });
     each.collect()
 }

@@ -49,6 +49,7 @@ pub(crate) fn validate(
         draws_before: 0,
         at: 0,
         places: vec![],
+        collation: Default::default(),
     };
     qcx.inlining.mode = InlineMode::Validation;
     qcx.reader = None;

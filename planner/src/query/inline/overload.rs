@@ -9,8 +9,10 @@ use crate::query::{Ctx, NameUse, QueryContext, needs};
 use crate::signature::{current_type, full_name};
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
+use crate::types::collation::Collation;
+use catalog::functions::BodyForm;
 use catalog::functions::{Mode, Parameter, TypeRef, UserFunction};
-use repr::{SqlError, SqlState, SqlType};
+use repr::{RangeKind, SqlError, SqlState, SqlType};
 use std::sync::Arc;
 use syntax::ast::sql::{Expr, FunctionArg, FunctionArgExpr, ObjectName};
 use syntax::ast::variadic_array;
@@ -28,9 +30,28 @@ pub(super) struct Call {
     pub at: usize,
     /// The parameter of each argument as it is written.
     pub places: Vec<usize>,
+    /// The collation of the arguments together.
+    pub collation: Collation,
 }
 
 impl Call {
+    /// The collation that all parameters have. PostgreSQL analyzes a body that is no string before any call.
+    pub fn collation_in_body(&self) -> Collation {
+        match (self.function.body.form, &self.collation) {
+            (BodyForm::Return | BodyForm::Atomic, _) | (_, Collation::Conflict(_)) => {
+                Collation::Default
+            }
+            (BodyForm::String, collation) => collation.as_column(),
+        }
+    }
+
+    /// The collation of the result, whatever the body reads: that of the arguments, or else of its domain.
+    pub fn result_collation(&self, catalog: &catalog::Catalog) -> Collation {
+        let domain = self.function.returns.object();
+        self.collation
+            .or(&Collation::declared(catalog.collation_of_domain(domain)))
+    }
+
     /// Gives a polymorphic result the field names of the argument from which it has its type.
     pub fn with_names(&self, value: Typed) -> Typed {
         let mut args = self.function.called_with().zip(&self.args);
@@ -53,6 +74,7 @@ enum Notation {
 }
 
 /// A function that takes arguments written like those of the call.
+#[derive(Clone)]
 struct Match<'a> {
     function: &'a Arc<UserFunction>,
     /// The input parameter of each argument.
@@ -142,16 +164,21 @@ pub(super) fn resolve(
     let declared = chosen.signature.args.iter().zip(&types);
     let mut polymorphic = declared.filter(|(declared, _)| is_polymorphic(declared));
     if function.input_types().any(TypeRef::is_polymorphic)
+        && !takes_any_range(&function)
         && polymorphic.all(|(_, ty)| *ty == SqlType::Unknown)
     {
         let message = "could not determine polymorphic type because input has type unknown";
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(at));
     }
     note_call(qcx, &name, &function, names_item)?;
-    // All arguments have the collation of the call.
-    let collation = qcx.collations().of_all(&values)?.as_column();
+    let of_domains = function
+        .input_types()
+        .filter_map(|ty| qcx.session.catalog.collation_of_domain(ty.object()));
+    let collation = qcx
+        .collations()
+        .of_all(&values)?
+        .or(&Collation::declared(of_domains.last()));
     let args = bound_args(qcx, found, values, &chosen.ret)?;
-    let args = Vec::from_iter(args.into_iter().map(|arg| arg.collated(collation.clone())));
     Ok(Some(Call {
         function,
         args,
@@ -159,6 +186,7 @@ pub(super) fn resolve(
         draws_before,
         at,
         places: found.places.clone(),
+        collation,
     }))
 }
 
@@ -239,12 +267,26 @@ fn overloads<'a>(
                 .iter()
                 .position(|f| f.schema == found.function.schema),
             found.spreads,
+            takes_any_range(found.function),
         )
     });
-    for found in matches {
+    // There is a fixed number of range types, so a function of any range has a signature for each of them.
+    let instances = matches
+        .into_iter()
+        .flat_map(|found| match takes_any_range(found.function) {
+            true => RangeKind::ALL
+                .map(|kind| (found.clone(), Some(kind.subtype())))
+                .to_vec(),
+            false => vec![(found, None)],
+        });
+    for (found, element) in instances {
         let inputs: Vec<&Parameter> = found.function.called_with().collect();
         let types = found.places.iter().map(|place| {
-            let ty = current_type(qcx.session.catalog, &inputs[*place].ty).ty;
+            let declared = &inputs[*place].ty;
+            let instance = element
+                .as_ref()
+                .and_then(|element| declared.instance(element));
+            let ty = instance.unwrap_or_else(|| current_type(qcx.session.catalog, declared).ty);
             if found.spreads && inputs[*place].mode == Mode::Variadic {
                 element_of(ty)
             } else {
@@ -254,15 +296,27 @@ fn overloads<'a>(
         let types: Vec<SqlType> = types.collect();
         let rank = |of: &Match<'_>| (of.function.schema, of.spreads);
         let is_hidden = all.iter().any(|(earlier, of)| {
-            earlier.args == types && of.as_ref().map(rank) != Some(rank(&found))
+            earlier.args == types
+                && (element.is_some() || of.as_ref().map(rank) != Some(rank(&found)))
         });
         if !is_hidden {
-            all.push((signature(types, false), Some(found)));
+            let ret = element.unwrap_or(SqlType::AnyElement);
+            all.push((
+                Signature {
+                    ret,
+                    ..signature(types, false)
+                },
+                Some(found),
+            ));
         }
     }
     // The first exact match is chosen.
     all.sort_by_key(|(signature, _)| signature.args.iter().any(is_polymorphic));
     all
+}
+
+fn takes_any_range(function: &UserFunction) -> bool {
+    function.input_types().any(TypeRef::is_any_range)
 }
 
 fn is_polymorphic(ty: &SqlType) -> bool {

@@ -5,10 +5,12 @@ use crate::hir::HirScalar;
 use crate::query::QueryContext;
 use crate::query::expr::domain::declared_value;
 use crate::query::expr::{self, record};
-use crate::signature::{current_type, row_fields};
+use crate::routine::ValueType;
+use crate::signature::current_type;
 use crate::types::DeclaredType;
 use crate::types::cast::{CastContext, cast_context};
 use crate::types::coerce::Typed;
+use crate::types::collation::Collation;
 use crate::types::fields::FieldNames;
 use catalog::functions::TypeRef;
 use repr::{Datum, SqlError, SqlType};
@@ -16,20 +18,14 @@ use syntax::parse::ddl::function::invalid;
 
 /// A type of the signature, in a call where `anyelement` is `element`.
 pub(super) fn concrete(qcx: &QueryContext<'_>, ty: &TypeRef, element: &SqlType) -> DeclaredType {
-    match ty {
-        TypeRef::Builtin(SqlType::AnyElement) => element.clone().into(),
-        TypeRef::Builtin(SqlType::AnyArray) => element.clone().array_of().into(),
-        other => current_type(qcx.session.catalog, other),
-    }
+    ty.instance(element)
+        .map_or_else(|| current_type(qcx.session.catalog, ty), DeclaredType::from)
 }
 
 /// The type of a relation's rows does not have the names of its fields.
 pub(super) fn with_field_names(qcx: &QueryContext<'_>, value: Typed, ty: &TypeRef) -> Typed {
     let TypeRef::Row(id) = ty else { return value };
-    let fields = row_fields(qcx.session.catalog, *id);
-    value.named(FieldNames::new(
-        fields.map(|(name, ty)| (name, FieldNames::of_type(&ty))),
-    ))
+    value.named(ValueType::of_rows(qcx.session.catalog, *id).names)
 }
 
 /// The types of the columns that the body has to have; none if any will do.
@@ -95,7 +91,12 @@ pub(super) fn value(
                 p.name.clone()
             };
             (name, field.names.clone())
-        }));
+        }))
+        .collated(
+            types
+                .iter()
+                .map(|ty| Collation::declared(qcx.session.catalog.collation_of_domain(ty.domain))),
+        );
     }
     if let Some(whole) = whole {
         row.expr = null_if(is_null(whole.expr), row.expr, &row.ty);

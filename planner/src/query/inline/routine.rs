@@ -109,17 +109,19 @@ fn signature_of(
     let arguments = function.called_with().zip(&call.args);
     let arguments = arguments.map(|(parameter, value)| match parameter.ty {
         TypeRef::Record | TypeRef::Builtin(SqlType::AnyElement | SqlType::AnyArray) => {
-            ValueType::of_value(value)
+            ValueType::of_value(qcx.collations(), value)
         }
         ref declared => ValueType::of_signature(catalog, declared, &call.element),
     });
-    Signature::new(
+    let mut signature = Signature::new(
         catalog,
         function,
         arguments.collect(),
         call.element.clone(),
         columns,
-    )
+    );
+    signature.collation = call.collation_in_body();
+    signature
 }
 
 fn routine_value(

@@ -5,7 +5,7 @@
 //! among its columns, the `Get` has further columns for them, as
 //! [`plan_ordered_query`](crate::statement::plan_ordered_query) has.
 
-use crate::hir::Hir;
+use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::query::{QueryContext, ordered_relation};
 use crate::scope::{Scope, ScopeColumn};
 use crate::statement::ddl::function::callers::may_call;
@@ -33,6 +33,8 @@ struct ViewOrder {
     keys: Vec<ColumnOrder>,
     /// The types of the keys that follow the view's own columns.
     hidden: Vec<SqlType>,
+    /// For each of them, its expression if it is the collation's sort key of one of the view's own columns.
+    derived: Vec<Option<HirScalar>>,
 }
 
 /// Gives the rows of a view their order. Other relations stay as they are.
@@ -46,7 +48,11 @@ pub(crate) fn in_order(
         return (hir, scope);
     };
     let arity = types.len();
-    let ViewOrder { mut keys, hidden } = order_of(planner, item, arity);
+    let ViewOrder {
+        mut keys,
+        hidden,
+        derived,
+    } = order_of(planner, item, arity);
     // Rows that are kept have no hidden columns. An index is passed over only if the order decides
     // about more than how the rows are shown.
     let is_decisive = planner.keeps_order.get() || planner.root_keeps_order.get();
@@ -57,7 +63,16 @@ pub(crate) fn in_order(
             scope.columns.push(ScopeColumn::nameless(ty.nullable(true)));
         }
     } else {
-        keys.truncate(keys.iter().take_while(|key| key.column < arity).count());
+        let is_known =
+            |key: &&ColumnOrder| key.column < arity || derived[key.column - arity].is_some();
+        keys.truncate(keys.iter().take_while(is_known).count());
+        for key in keys.iter_mut().filter(|key| key.column >= arity) {
+            let at = std::mem::replace(&mut key.column, scope.columns.len()) - arity;
+            scope
+                .columns
+                .push(ScopeColumn::nameless(hidden[at].clone().nullable(true)));
+            hir = hir.map(Vec::from_iter(derived[at].clone()));
+        }
     }
     scope.order = keys;
     (hir, scope)
@@ -90,12 +105,18 @@ fn planned(
         planner.view_orders = outside.view_orders.clone();
         planner.view_orders.depth += 1;
         planner.depth.set(outside.depth.get());
-        let (_, scope) = ordered_relation(&planner, &query)?;
+        let (hir, scope) = ordered_relation(&planner, &query)?;
         let hidden = scope.columns.iter().filter(|column| column.is_nameless());
         let hidden: Vec<SqlType> = hidden.map(|column| column.ty.ty.clone()).collect();
+        let is_of_own = |key: &HirScalar| {
+            key.any(&mut |part| matches!(part, HirScalar::Column(of) if of.index < arity))
+        };
         // A star of release 0.1.0 may have come to stand for more columns.
         Ok(if scope.columns.len() == arity + hidden.len() {
             ViewOrder {
+                derived: (arity..scope.columns.len())
+                    .map(|key| collation_key(&hir, key).filter(is_of_own))
+                    .collect(),
                 keys: scope.order,
                 hidden,
             }
@@ -103,6 +124,38 @@ fn planned(
             ViewOrder::default()
         })
     })
+}
+
+/// A column as an expression of another one, if it is the sort key of that in a collation.
+fn collation_key(hir: &Hir, column: usize) -> Option<HirScalar> {
+    match hir {
+        Hir::Map { input, scalars } => match column
+            .checked_sub(input.arity())
+            .map(|at| &scalars[at])
+        {
+            None => collation_key(input, column),
+            Some(key @ HirScalar::Call { func, args, .. }) if func.name() == "collation_key" => {
+                matches!(args[0], HirScalar::Column(_)).then(|| key.clone())
+            }
+            Some(_) => None,
+        },
+        Hir::Project { input, outputs } => {
+            let (mut key, mut is_shown) = (collation_key(input, outputs[column])?, false);
+            key.map_columns(&mut |of| {
+                let index = outputs.iter().position(|output| *output == of.index);
+                is_shown = index.is_some();
+                ColumnRef {
+                    index: index.unwrap_or(of.index),
+                    ..of
+                }
+            });
+            is_shown.then_some(key)
+        }
+        Hir::TopK { input, .. } | Hir::Filter { input, .. } | Hir::Let { body: input, .. } => {
+            collation_key(input, column)
+        }
+        _ => None,
+    }
 }
 
 fn query_of(item: &Item) -> Option<&str> {

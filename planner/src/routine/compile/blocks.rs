@@ -111,12 +111,14 @@ impl Compiler {
         let variable = match kind {
             DeclarationKind::Variable {
                 ty,
+                collation,
                 is_constant,
                 not_null,
                 value,
             } => {
                 let value = value.as_ref().map(|value| self.value(value)).transpose()?;
-                let variable = self.declare(name, ty, value.unwrap_or(Source::Null));
+                let variable =
+                    self.declare(name, ty, collation.clone(), value.unwrap_or(Source::Null));
                 let info = &mut self.variables[variable as usize];
                 (info.is_constant, info.not_null) = (*is_constant, *not_null);
                 variable
@@ -139,7 +141,13 @@ impl Compiler {
     }
 
     /// Adds a variable, and the instruction that gives it its type and its first value.
-    pub(super) fn declare(&mut self, name: &str, ty: &VariableType, value: Source) -> Variable {
+    pub(super) fn declare(
+        &mut self,
+        name: &str,
+        ty: &VariableType,
+        collation: Option<Vec<String>>,
+        value: Source,
+    ) -> Variable {
         let like = match ty {
             VariableType::TypeOf(name) => {
                 let idents = name.0.iter().filter_map(|part| part.as_ident());
@@ -160,7 +168,11 @@ impl Compiler {
         };
         let variable = self.variable(name, typing, ValueType::unassigned());
         let declared = like.map_or_else(|| DeclaredAs::Written(ty.clone()), DeclaredAs::Like);
-        self.store(variable, value, Purpose::Declaration(variable, declared));
+        self.store(
+            variable,
+            value,
+            Purpose::Declaration(variable, declared, collation),
+        );
         variable
     }
 }

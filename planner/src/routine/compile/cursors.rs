@@ -27,7 +27,7 @@ impl Compiler {
     ) -> Result<Variable> {
         let (outside, mut parameters) = (self.bindings.len(), vec![]);
         for (parameter, ty) in declared {
-            let variable = self.declare(parameter, ty, Source::Null);
+            let variable = self.declare(parameter, ty, None, Source::Null);
             self.bind(parameter, Some(name), variable);
             parameters.push(variable);
         }

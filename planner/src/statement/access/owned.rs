@@ -64,10 +64,15 @@ pub(super) fn reassign_owned(
         .functions
         .iter()
         .filter(|f| from.contains(&f.owner) && here.contains(&f.schema));
+    let text_objects = catalog
+        .text_objects
+        .iter()
+        .filter(|of| from.contains(&of.owner) && here.contains(&of.schema));
     let all = items
         .map(|item| Subject::Item(item.id))
         .chain(schemas.map(|schema| Subject::Schema(schema.id)))
         .chain(types.map(|ty| Subject::Type(ty.id)))
+        .chain(text_objects.map(|of| Subject::TextObject(of.id)))
         .chain(externals.map(|e| Subject::External(e.id)))
         .chain(functions.map(|f| Subject::Function(f.id)))
         .chain(shared.copied());
@@ -98,6 +103,11 @@ pub(super) fn drop_owned(
     dropped.functions = functions.map(|f| f.id).collect();
     let externals = catalog.externals.iter();
     let externals = externals.filter(|e| by.contains(&e.owner) && here.contains(&e.schema));
+    let text_objects = catalog
+        .text_objects
+        .iter()
+        .filter(|of| by.contains(&of.owner) && here.contains(&of.schema));
+    dropped.text_objects = text_objects.map(|of| of.id).collect();
     dropped.externals = externals.map(|e| e.id).collect();
     let items = catalog.items.values();
     let items = items.filter(|i| by.contains(&i.owner) && here.contains(&i.schema));

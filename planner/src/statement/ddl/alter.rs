@@ -383,7 +383,7 @@ fn alter_action(
             using,
         } => {
             retype::set_type(scx, draft, column, ty, using.as_deref())?;
-            draft.set_collation(scx.session.catalog, column, collation.as_ref())
+            draft.set_collation(scx.session, column, collation.as_ref())
         }
         AlterAction::AddIdentity {
             column,

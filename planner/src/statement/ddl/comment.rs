@@ -28,6 +28,9 @@ pub(crate) fn comment(session: &SessionView<'_>, comment: &Comment) -> Result<Pl
             })?
         }
         CommentOn::Function(name) => Subject::Function(session.function(name)?.id),
+        CommentOn::TextObject(kind, name) => {
+            Subject::TextObject(super::text_object::text_object_named(session, *kind, name)?.id)
+        }
         CommentOn::Policy { name, relation } => {
             Subject::Policy(super::policy::policy_named(session, name, relation)?.id)
         }

@@ -44,6 +44,7 @@ impl DropPlan {
             updates: vec![],
             types: vec![],
             functions: BTreeSet::new(),
+            text_objects: vec![],
             externals: vec![],
             roles: vec![],
             security: Default::default(),
@@ -203,7 +204,7 @@ pub(crate) fn drop_all(
     plan.databases.dedup();
     plan.roles.sort_unstable();
     plan.roles.dedup();
-    let named = [&wanted, &plan.types, &plan.externals]
+    let named = [&wanted, &plan.types, &plan.text_objects, &plan.externals]
         .into_iter()
         .flatten();
     let named: Vec<GlobalId> = named.chain(&plan.functions).copied().collect();
@@ -251,6 +252,17 @@ pub(crate) fn drop_all(
     // Types are dropped with their schema only, so what uses them elsewhere is in the way.
     let dropped: Vec<GlobalId> = plan.ids.iter().chain(&plan.functions).copied().collect();
     check_types_unused(session, &plan.types, &dropped, true)?;
+    let objects = session.catalog.text_objects.iter();
+    let objects = objects
+        .filter(|of| plan.schemas.contains(&of.schema) || plan.text_objects.contains(&of.id));
+    plan.text_objects = objects.map(|of| of.id).collect();
+    let dropped = [dropped, plan.types.clone()].concat();
+    super::text_object::usage::check_unused(
+        session.catalog,
+        &plan.text_objects,
+        &dropped,
+        drop.cascade,
+    )?;
     Ok(plan)
 }
 
@@ -365,7 +377,9 @@ fn check_role_droppable(session: &SessionView<'_>, role: &Role) -> Result<(), Sq
     let externals = externals.map(|e| Subject::External(e.id));
     let owned = schemas.chain(items).chain(types).chain(externals);
     let functions = catalog.functions.iter().filter(|f| f.owner == role.id);
+    let text_objects = catalog.text_objects.iter().filter(|of| of.owner == role.id);
     let owned = owned
+        .chain(text_objects.map(|of| Subject::TextObject(of.id)))
         .chain(functions.map(|f| Subject::Function(f.id)))
         .chain(shared);
     let owned: BTreeSet<Subject> = owned.collect();
@@ -465,7 +479,12 @@ fn contents_of(session: &SessionView<'_>, schema: SchemaId, dropped: &[GlobalId]
         .functions
         .iter()
         .filter(|f| f.schema == schema && !dropped.contains(&f.id));
+    let text_objects = catalog
+        .text_objects
+        .iter()
+        .filter(|of| of.schema == schema && !dropped.contains(&of.id));
     items
+        .chain(text_objects.map(|of| name_of(catalog, &Subject::TextObject(of.id))))
         .chain(types.map(|ty| format!("type {}", ty.name)))
         .chain(functions.map(|f| object_name(catalog, f.id)))
         .chain(externals.map(|external| name_of(catalog, &Subject::External(external.id))))

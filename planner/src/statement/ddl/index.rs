@@ -238,7 +238,7 @@ fn index_keys(
         let has_own_order = |column: usize| {
             let of_column = planner
                 .collations()
-                .order(&scope.columns[column].collation, &desc.types[column].ty);
+                .order_of(&scope.value_of(column, crate::hir::HirScalar::column(column)));
             !create.unique && of_column.is_ok_and(|of_column| of_column != order)
         };
         let lowered = lower_scalar(typed.expr, &desc.types)?;

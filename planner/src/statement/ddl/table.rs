@@ -18,7 +18,7 @@ use crate::statement::ddl::rules::{check_rules_known, new_rules};
 use crate::statement::ddl::sequence::column::{column_sequence, sequence_items};
 use crate::statement::ddl::taken::taken_names;
 use crate::statement::ddl::temporary::{check_defaults_last, schema_of_new};
-use crate::statement::definition::declared::{column_collation, table_parameters};
+use crate::statement::definition::declared::table_parameters;
 use crate::statement::definition::stored::check_default_query;
 use crate::statement::definition::stored::independent_expr;
 use crate::types::DeclaredType;
@@ -26,7 +26,7 @@ use crate::types::cast::CastContext;
 use crate::types::coerce::CoerceError;
 use crate::types::declared::{full_name, type_sql};
 use crate::types::equality::check_index;
-use catalog::collation::collation_of;
+use catalog::collation::DeclaredCollation;
 use catalog::rules::{Deferral, Rule};
 use catalog::{
     Catalog, Column, ColumnDefault, Item, ItemKind, KeyConstraint, KeyConstraintKind, Table,
@@ -143,7 +143,7 @@ pub(crate) fn create_table(
             column: index,
             domain,
         }));
-        domains.extend(column_collations(session, def, index, &ty)?);
+        domains.extend(column_collations(session, def, index, &ty, domain)?);
         columns.push(Column {
             name: column_name,
             ty,
@@ -305,14 +305,16 @@ pub(super) fn column_collations(
     def: &ColumnDef,
     column: usize,
     ty: &SqlType,
+    domain: Option<GlobalId>,
 ) -> Result<Option<Rule>, SqlError> {
     let mut options = def.options.iter();
     let given = options.find_map(|option| match &option.option {
         ColumnOption::Collation(name) => Some(name),
         _ => None,
     });
-    let declared = given.map(|name| column_collation(session.catalog, column, ty, name));
-    let declared = declared.transpose()?.flatten();
+    let declared = session
+        .declared_collation(ty, domain, given)?
+        .map(|collation| collation.into_rule(column));
     Ok(declared.filter(|_| check_rules_known(session, "COLLATE").is_ok()))
 }
 
@@ -590,8 +592,11 @@ pub(crate) fn definition(catalog: &Catalog, table: &Table, rules: &[Rule]) -> St
             None => type_sql(catalog, &column.ty),
         };
         let mut part = format!("{} {ty}", quote(&column.name));
-        if let Some(collation) = collation_of(rules, i) {
-            part.push_str(&format!(" COLLATE {}", quote(collation)));
+        if let Some(collation) = DeclaredCollation::of_column(rules, i) {
+            part.push_str(&format!(
+                " COLLATE {}",
+                crate::types::collation::collation_sql(catalog, &collation)
+            ));
         }
         if let Some(sql) = generation_of(rules, i) {
             part.push_str(&format!(" GENERATED ALWAYS AS ({sql}) STORED"));

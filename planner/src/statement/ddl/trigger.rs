@@ -221,7 +221,7 @@ fn new_trigger(
     if let Some(builtin) = trigger.builtin() {
         // PostgreSQL reports wrong arguments only when the trigger fires.
         for event in &trigger.events {
-            vector_trigger::body(builtin, &trigger, item, *event, &[])?;
+            vector_trigger::body(session.catalog, builtin, &trigger, item, *event, &[])?;
         }
     }
     if let Some(sql) = &create.condition {

@@ -17,11 +17,12 @@ use crate::session::SessionView;
 use crate::statement::StatementContext;
 use crate::statement::ddl::alter::owner::owner_named;
 use cascade::Cascade;
+use catalog::collation::DeclaredCollation;
 use catalog::rules::Rule;
 use catalog::types::{TypeKind, UserType};
 use catalog::{Catalog, Item};
 pub use domain::{DomainRule, DomainScan, broken_rule};
-use repr::{Feature, GlobalId, Notice, SchemaId, SqlError, SqlState};
+use repr::{Feature, GlobalId, Notice, SchemaId, SqlError, SqlState, SqlType};
 use std::sync::Arc;
 use syntax::ast::sql::{Ident, ObjectName};
 use syntax::ast::{TypeChange, TypeKeyword, TypeStatement, position};
@@ -153,6 +154,20 @@ fn check_types_known(session: &SessionView<'_>) -> Result<(), SqlError> {
     let message = "types cannot be created until all nodes run this release";
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
         .with_hint("SHOW NODES lists the version that each node runs."))
+}
+
+/// The collation of a domain or a field. Nodes of lower feature levels accept COLLATE here, and ignore it.
+fn collation_in_type(
+    session: &SessionView<'_>,
+    ty: &SqlType,
+    domain: Option<GlobalId>,
+    given: Option<&ObjectName>,
+) -> Result<Option<DeclaredCollation>, SqlError> {
+    session.declared_collation(
+        ty,
+        domain,
+        given.filter(|_| session.catalog.level.has(Feature::Collations)),
+    )
 }
 
 /// The schema and the name of a new type.

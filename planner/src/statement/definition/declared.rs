@@ -6,14 +6,12 @@ use super::method::{self, BTREE};
 use crate::session::SessionView;
 use crate::statement::ddl::rules::check_rules_known;
 use crate::types::cast::is_collatable;
-use crate::types::collation::{
-    Collations, DEFAULT, has_collation, known_collation, not_collatable,
-};
+use crate::types::collation::Collations;
 use catalog::IndexKey;
 use catalog::rules::{Attribute, DeclaredAttribute, Part, Rule};
 use repr::{GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use syntax::ast::sql::{Expr, ObjectName, SqlOption, UnaryOperator, Value};
-use syntax::ast::{CreateIndex, WithOption, position};
+use syntax::ast::{CreateIndex, WithOption};
 use syntax::error::unsupported_feature;
 use syntax::parse::fold;
 use syntax::similar::did_you_mean;
@@ -209,24 +207,6 @@ fn rule(part: Part, with: Attribute) -> Rule {
     Rule::Declared(DeclaredAttribute { part, with })
 }
 
-/// The collation that a column is declared with; `None` for the usual one.
-///
-/// # Errors
-/// If there is no such collation, or the column has no text.
-pub(crate) fn column_collation(
-    catalog: &catalog::Catalog,
-    column: usize,
-    ty: &SqlType,
-    name: &ObjectName,
-) -> Result<Option<Rule>, SqlError> {
-    let at = name.0.last().and_then(|part| part.as_ident());
-    let collation = known_collation(catalog, name)?;
-    if !has_collation(ty) {
-        return Err(not_collatable(ty).at(at.map_or(0, |ident| position(ident.span))));
-    }
-    Ok((collation != DEFAULT).then(|| rule(Part::Column(column), Attribute::Collation(collation))))
-}
-
 /// The collations that stored columns get from those of a query.
 pub(crate) fn collation_rules(
     collations: Collations<'_>,
@@ -372,6 +352,7 @@ pub fn index_form(rules: &[Rule], index: GlobalId) -> IndexForm<'_> {
             Attribute::Unique => form.is_unique = true,
             Attribute::Exclusion(exclusion) => form.exclusion = Some(exclusion),
             Attribute::Collation(_)
+            | Attribute::UserCollation(..)
             | Attribute::Upstream(_)
             | Attribute::Ttl(_)
             | Attribute::Source(_)

@@ -12,7 +12,7 @@ use crate::query::{
     self, QueryContext, desc_scope, ordered_relation, relation_hir, root_relation, scalar_for,
 };
 use crate::scope::Scope;
-use crate::session::{NoSettings, SessionView};
+use crate::session::SessionView;
 use crate::statement::ddl::sequence::column::next_number;
 use crate::statement::ddl::sequence::text::sequence_of;
 use crate::types::cast::CastContext;
@@ -39,19 +39,7 @@ pub(crate) fn stored_session<T>(
     f: impl FnOnce(&SessionView<'_>) -> Result<T, SqlError>,
 ) -> Result<T, SqlError> {
     let eval = EvalCtx::default();
-    let session = SessionView {
-        catalog,
-        database,
-        search_path: &[],
-        temporary: None,
-        current_user: "",
-        session_user: "",
-        cluster: "",
-        backend_pid: 0,
-        version: "",
-        eval: &eval,
-        settings: &NoSettings,
-    };
+    let session = SessionView::of_stored(catalog, database, &eval);
     f(&session).map_err(without_position)
 }
 

@@ -57,6 +57,9 @@ pub(super) fn returning(
     }
     let mut exprs = vec![];
     let mut desc = RelationDesc::empty();
+    desc.collations = planner
+        .collations()
+        .of_result(list.iter().map(|(_, of)| &of.collation));
     for (name, typed) in list {
         let expr = lower_scalar(typed.expr, &types)?;
         let nullable = expr.typ(&types).nullable;
@@ -94,6 +97,9 @@ fn query(
 ) -> Result<SelectPlan, SqlError> {
     let (number, count) = (scope.columns.len(), list.len());
     let (mut desc, mut values) = (RelationDesc::empty(), vec![]);
+    desc.collations = planner
+        .collations()
+        .of_result(list.iter().map(|(_, of)| &of.collation));
     for (name, typed) in list {
         desc.push(name, typed.ty.nullable(true));
         desc.origins.push(match &typed.expr {

@@ -41,6 +41,7 @@ pub enum SourceChange {
 pub struct SourceOptions {
     pub excluded_tables: Vec<ObjectName>,
     pub keeps_schemas: Option<bool>,
+    pub keeps_collations: Option<bool>,
     pub adds_columns: Option<bool>,
     pub adds_tables: Option<bool>,
 }

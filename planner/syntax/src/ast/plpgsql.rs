@@ -46,6 +46,8 @@ pub struct Declaration {
 pub enum DeclarationKind {
     Variable {
         ty: VariableType,
+        /// The parts of the name after COLLATE.
+        collation: Option<Vec<String>>,
         is_constant: bool,
         not_null: bool,
         value: Option<Parsed>,

@@ -52,6 +52,7 @@ impl TypeKeyword {
 pub struct Attribute {
     pub name: Ident,
     pub data_type: DataType,
+    pub collation: Option<ObjectName>,
 }
 
 /// `[CONSTRAINT name] option`

@@ -29,15 +29,11 @@ const INSTEAD: &[(&str, &str)] = &[
         "Leave the statement out: queries are planned without statistics.",
     ),
     (
-        "CREATE COLLATION",
-        "Name the locale in COLLATE, as in COLLATE \"de-u-co-phonebk-x-icu\".",
-    ),
-    (
         "CREATE TABLESPACE",
         "Leave the statement out: the node has one data directory.",
     ),
-    ("CREATE TEXT", BUILT_IN_CONFIGURATION),
-    ("ALTER TEXT", BUILT_IN_CONFIGURATION),
+    ("CREATE TEXT", BUILT_IN_DICTIONARIES),
+    ("ALTER TEXT", BUILT_IN_DICTIONARIES),
     (
         "a parameter of an operator class",
         "Leave it out: it would not change the index.",
@@ -338,4 +334,5 @@ pub(super) fn instead_of(feature: &str) -> &'static str {
     known.map_or(SYNTAX, |(_, hint)| hint)
 }
 
-const BUILT_IN_CONFIGURATION: &str = "Use a built-in configuration, which pg_ts_config lists. To ignore accents, call unaccent on the text.";
+const BUILT_IN_DICTIONARIES: &str =
+    "Create a configuration of the built-in dictionaries, which pg_ts_dict lists.";

@@ -10,6 +10,7 @@ pub mod function;
 mod like;
 pub(super) mod retain;
 pub mod sequence;
+pub(super) mod text_object;
 pub(super) mod timestamp_interval;
 pub(super) mod trigger;
 pub(super) mod types;

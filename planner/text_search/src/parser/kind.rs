@@ -38,6 +38,8 @@ kinds! {
 }
 
 impl TokenKind {
+    pub const COUNT: usize = KINDS.len();
+
     pub fn all() -> impl Iterator<Item = TokenKind> {
         KINDS.iter().map(|(kind, ..)| *kind)
     }

@@ -153,6 +153,12 @@ impl State {
                 functions::put_function(self.catalog_mut(), function, ids)?
             }
             CatalogOp::DropFunctions(list) => functions::drop_functions(self.catalog_mut(), list)?,
+            CatalogOp::PutTextObject(object) => {
+                catalog_ops::text_objects::put_text_object(self.catalog_mut(), object, ids)?
+            }
+            CatalogOp::DropTextObjects(list) => {
+                catalog_ops::text_objects::drop_text_objects(self.catalog_mut(), list)?
+            }
             CatalogOp::PutExternal(external) => {
                 externals::put_external(self.catalog_mut(), external, ids)?
             }

@@ -205,6 +205,8 @@ enum Frame {
     Properties(GlobalId, ItemProperties),
     /// [`Logins::templates`], if there are any. Comes after [`Frame::Logins`].
     Templates(BTreeSet<repr::DatabaseId>),
+    /// One of `Catalog::text_objects`. From feature level 4 on.
+    TextObject(Arc<catalog::text_objects::TextObject>),
 }
 
 /// How many events one frame has.
@@ -301,6 +303,9 @@ impl State {
         }
         if !self.catalog.settings.is_empty() {
             frames.put(&Frame::Settings(self.catalog.settings.clone()))?;
+        }
+        for object in self.catalog.text_objects.iter() {
+            frames.put(&Frame::TextObject(Arc::clone(object)))?;
         }
         for secret in self.catalog.externals.iter() {
             frames.put(&Frame::External(Arc::clone(secret)))?;

@@ -964,6 +964,7 @@ fn the_tracking_of_migrations_keeps_its_bytes() {
         adds_columns: true,
         adds_tables: false,
         keeps_schemas: true,
+        keeps_collations: true,
         skipped: [5].into(),
         schemas: vec!["s".into()],
         seen: [("s".into(), "t".into())].into(),
@@ -976,11 +977,9 @@ fn the_tracking_of_migrations_keeps_its_bytes() {
         }],
     };
     let settings = repr::codec::encode(0, &Attribute::Source(Box::new(settings)));
-    assert!(
-        settings.ends_with(
-            b"\x0a\x01\0\x01\x01\x01s\x01\x01s\x01t\x01\x02\x03\x01s\x01e\x01\x04\x01\x05"
-        )
-    );
+    assert!(settings.ends_with(
+        b"\x0a\x01\0\x01\x01\x01s\x01\x01s\x01t\x01\x02\x03\x01s\x01e\x01\x04\x01\x05\x01"
+    ));
 }
 
 #[test]
@@ -1750,6 +1749,7 @@ fn user_types_keep_their_bytes() {
     };
     let of_kind = |id: u64, name: &str, kind| {
         Arc::new(UserType {
+            collations: vec![],
             id: GlobalId(id),
             array: GlobalId(id + 1),
             schema: DEFAULT_SCHEMA,
@@ -1830,6 +1830,7 @@ fn user_types_keep_their_bytes() {
 fn composite_types_keep_their_bytes() {
     let composite = |name: &str, names: &[&str], types: Vec<SqlType>| {
         Arc::new(UserType {
+            collations: vec![],
             id: GlobalId(20_000),
             array: GlobalId(20_001),
             schema: DEFAULT_SCHEMA,
@@ -2029,4 +2030,68 @@ fn routines_and_triggers_keep_their_bytes() {
     let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
     assert_eq!(restored.catalog(), state.catalog());
     assert_eq!(restored.catalog().triggers_of(table.id).len(), 1);
+}
+
+#[test]
+fn collations_and_configurations_of_users_keep_their_bytes() {
+    use catalog::collation::DeclaredCollation;
+    use catalog::text_objects::{TextDefinition, TextObject};
+
+    let object = |id, definition| {
+        CatalogOp::PutTextObject(Arc::new(TextObject {
+            id: GlobalId(id),
+            schema: DEFAULT_SCHEMA,
+            name: "o".into(),
+            owner: DEFAULT_ROLE,
+            definition,
+        }))
+    };
+    let collation = DeclaredCollation {
+        order: "C".into(),
+        object: Some(GlobalId(20_000)),
+    };
+    let domain = DomainType {
+        base: SqlType::Text,
+        over: None,
+        not_null: false,
+        default: None,
+        checks: vec![],
+    };
+    let mut change = txn(token(1, 2, 2));
+    change.catalog_ops = vec![
+        object(20_000, TextDefinition::Collation("C".into())),
+        object(
+            20_001,
+            TextDefinition::Configuration([(2, vec![7, 8])].into()),
+        ),
+        CatalogOp::CreateType(Arc::new(UserType {
+            id: GlobalId(20_002),
+            array: GlobalId(20_003),
+            schema: DEFAULT_SCHEMA,
+            name: "d".into(),
+            owner: DEFAULT_ROLE,
+            kind: TypeKind::Domain(domain),
+            collations: vec![Some(collation.clone())],
+        })),
+        CatalogOp::DropTextObjects(vec![]),
+    ];
+    let stored = (
+        &change.catalog_ops,
+        collation.into_rule(1),
+        Subject::TextObject(GlobalId(9)),
+    );
+    assert_eq!(
+        repr::codec::encode(1, &stored).escape_ascii().to_string(),
+        r#"\x01\x049\xfb N\xfb\x98\x08\x01o\n\x00\x01C9\xfb!N\xfb\x98\x08\x01o\n\x01\x01\x04\x02\x07\x08\x1c\xfb\"N\xfb#N\xfb\x98\x08\x01d\n\x03\x07\x00\x00\x00\x00\x01\x01\x01C\x01\xfb N:\x00\x06\x01\x01\x0c\xfb N\x01C\r\t"#
+    );
+    let mut state = with_tables();
+    let outcomes = state.apply(3, &batch(3000, vec![change])).outcomes;
+    assert_eq!(outcomes, [Outcome::Committed { ts: 3000 }]);
+    state.raise_level(Level(4));
+    let mut bytes = vec![];
+    state.write_snapshot(&mut bytes).unwrap();
+    assert_eq!(
+        State::read_snapshot(&mut &bytes[..]).unwrap().catalog(),
+        state.catalog()
+    );
 }

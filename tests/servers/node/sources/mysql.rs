@@ -86,7 +86,7 @@ fn tables_follow_the_binary_log() {
         assert_eq!(
             said,
             [
-                "text is compared by its bytes here, but has another collation upstream: utf8mb4_general_ci",
+                "text has the default collation of the database here, but another one upstream: utf8mb4_general_ci",
                 "columns of types that are not supported arrive as text: shop.items.place"
             ]
         );

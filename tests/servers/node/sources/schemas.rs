@@ -34,7 +34,7 @@ fn enums_and_citext_keep_their_meaning_and_one_warning_lists_other_types() {
                 warnings_of(&desk.node, &source(", text columns (tickets.plain)")).await,
                 [
                     "columns of types that are not supported arrive as text: public.tickets.spot (point), public.tickets.fare (money)",
-                    "text is compared by its bytes here, but has another collation upstream: en-x-icu"
+                    "text has the default collation of the database here, but another one upstream: en-x-icu"
                 ]
             );
             desk.soon_same("select max(u), max(us), count(*) filter (where mail = 'ANN@X'), max(spot::text) from tickets").await;
@@ -50,6 +50,36 @@ fn enums_and_citext_keep_their_meaning_and_one_warning_lists_other_types() {
             desk.soon_same("select mail from tickets order by 1").await;
             desk.here(&["drop source s cascade"]).await;
         }
+    });
+}
+
+#[test]
+fn tables_can_keep_their_collations() {
+    run(async {
+        let schema = r#"create collation numbers (provider = icu, locale = '@colNumeric=yes');
+          create collation caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+          create table trees (name text collate "sv-x-icu" primary key, plot text collate numbers, code text collate "C", tag text collate caseless);
+          insert into trees values ('Birch', 'p10', 'b'), ('acorn', 'p9', 'C'), ('äpple', 'p100', 'a'), ('Zelkova', 'p1', 'D')"#;
+        let desk = Application::without_source(Node::start(), schema).await;
+        assert_eq!(
+            warnings_of(&desk.node, &source(", keep collations, auto add columns")).await,
+            [
+                "text has the default collation of the database here, but another one upstream: und-u-ks-level2-x-icu (nondeterministic)"
+            ]
+        );
+        for column in ["name", "plot", "code"] {
+            desk.soon_same(&format!(
+                "select string_agg({column}, ' ' order by {column}) from trees"
+            ))
+            .await;
+        }
+        desk.there(&[
+            r#"alter table trees add later text collate "de-x-icu""#,
+            "update trees set later = name",
+        ])
+        .await;
+        desk.soon_same("select min(later), max(later) from trees")
+            .await;
     });
 }
 

@@ -101,6 +101,7 @@ impl Draft<'_> {
             labels: vec![],
         };
         Ok(UserType {
+            collations: vec![],
             id,
             array,
             schema,

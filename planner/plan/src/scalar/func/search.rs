@@ -12,8 +12,8 @@ pub use names::{configuration_named, dictionary_named};
 pub use rows::SearchRows;
 
 use super::{EvalFn, FuncDef};
-use repr::{ArrayDim, Datum, Level, RowArena, SqlError};
-use text_search::Configuration;
+use repr::{ArrayDim, Datum, Level, RowArena, SqlError, SqlState};
+use text_search::{BuiltInConfiguration, Configuration};
 
 pub(super) const TABLES: [&[FuncDef]; 7] = [
     json::TABLE,
@@ -33,8 +33,23 @@ const fn fallible(name: &'static str, f: EvalFn) -> FuncDef {
     FuncDef::fallible(name, f).since(Level(4))
 }
 
-fn configuration(oid: Datum<'_>) -> Result<Configuration, SqlError> {
-    Configuration::by_oid(oid.unwrap_oid())
+/// A built-in configuration is given by its OID, and one of a user by its packed mapping.
+fn configuration(given: Datum<'_>) -> Result<Configuration, SqlError> {
+    let oid = match given {
+        Datum::Bytes(packed) => {
+            return Configuration::unpack(packed)
+                .ok_or_else(|| SqlError::internal("a plan has a damaged configuration"));
+        }
+        oid => oid.unwrap_oid(),
+    };
+    BuiltInConfiguration::by_oid(oid).map(Configuration::from).ok_or_else(|| {
+                    if repr::GlobalId(oid.into()).is_system() {
+                let message = format!("text search configuration with OID {oid} does not exist");
+                return SqlError::new(SqlState::UNDEFINED_OBJECT, message);
+            }
+            let hint = "Name the configuration in the call. To choose one for each row, use CASE with several calls.";
+            SqlError::unsupported("a user's text search configuration from a column", hint)
+})
 }
 
 fn array_of<'a, 'e>(

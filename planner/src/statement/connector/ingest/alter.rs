@@ -100,7 +100,7 @@ pub(super) fn apply_options(
     plan: &mut IngestPlan,
     options: &SourceOptions,
 ) -> Result<(), SqlError> {
-    const NAMES: &str = "EXCLUDE TABLES, KEEP SCHEMAS or AUTO ADD";
+    const NAMES: &str = "EXCLUDE TABLES, KEEP SCHEMAS, KEEP COLLATIONS or AUTO ADD";
     if *options == SourceOptions::default() {
         return Ok(());
     }
@@ -116,6 +116,7 @@ pub(super) fn apply_options(
     let SourceOptions {
         excluded_tables,
         keeps_schemas,
+        keeps_collations,
         adds_columns,
         adds_tables,
     } = options;
@@ -125,7 +126,14 @@ pub(super) fn apply_options(
             "EXCLUDE TABLES needs FOR ALL TABLES or FOR SCHEMAS",
         ));
     }
+    if *keeps_collations == Some(true) && !matches!(origin, Origin::Postgres(_)) {
+        return Err(SqlError::unsupported(
+            "KEEP COLLATIONS for MySQL",
+            "Use COLLATE in queries and views.",
+        ));
+    }
     let settings = &mut plan.settings;
+    settings.keeps_collations = keeps_collations.unwrap_or(settings.keeps_collations);
     for table in excluded_tables {
         settings.seen.insert(upstream_name(table, origin)?.into());
     }
@@ -139,6 +147,7 @@ pub(super) fn apply_options(
 pub(super) fn options_sql(settings: &SourceSettings) -> impl Iterator<Item = String> {
     let options = [
         (settings.keeps_schemas, "KEEP SCHEMAS"),
+        (settings.keeps_collations, "KEEP COLLATIONS"),
         (settings.adds_columns, "AUTO ADD COLUMNS"),
         (settings.adds_tables, "AUTO ADD TABLES"),
     ];

@@ -95,7 +95,7 @@ pub(super) fn add_column(
             &mut keys,
         )?;
     }
-    let collations = column_collations(session, def, index, &ty)?;
+    let collations = column_collations(session, def, index, &ty, domain)?;
     draft.rules.extend(collations);
     let numbered = add_numbered(session, draft, def, index)?;
     if !draft.table.columns[index].nullable {

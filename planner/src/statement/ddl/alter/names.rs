@@ -7,7 +7,7 @@
 //! what the query uses has its old name.
 
 use crate::query::mentions::{
-    ColumnMention, EnumMention, FieldMention, Mentions, OutputMention, RelationMention,
+    ColumnMention, EnumMention, FieldMention, Mentions, OutputMention, RelationMention, TypeMention,
 };
 use crate::statement::create_sql;
 use crate::statement::ddl::function::Affected;
@@ -20,6 +20,7 @@ use crate::statement::definition::stored::{
 };
 use crate::statement::query::item_kind;
 use crate::types::declared::full_name;
+use crate::types::text_object;
 use catalog::rules::{CheckRule, GeneratedColumn, Rule};
 use catalog::types::{TypeKind, UserType};
 use catalog::{Catalog, Item, ItemKind};
@@ -134,7 +135,7 @@ pub(crate) fn domains_with_new_texts(
             .map(|check| (&mut check.sql, &SqlType::Bool));
         for (sql, ty) in checks.chain(domain.default.as_mut().map(|sql| (sql, &was.base))) {
             let mentions =
-                mentions_in_schema(before, old.schema, sql, &value_scope(&was.base), ty)?;
+                mentions_in_schema(before, old.schema, sql, &value_scope(&was.base, None), ty)?;
             *sql = written(sql, renaming.new_names(sql, &mentions));
         }
         if texts_of_type(old) != texts_of_type(&new) {
@@ -248,11 +249,24 @@ impl<'a> Renaming<'a> {
         Ok(text)
     }
 
-    /// The name of a type, if it is another one.
-    fn type_name(self, id: GlobalId) -> Option<String> {
-        let name = |catalog: &Catalog| Some(full_name(catalog, catalog.types.get(id)?));
-        let (before, after) = (name(self.before), name(self.after));
-        after.filter(|after| before.as_ref() != Some(after))
+    /// The name of a type, a collation or a configuration, if it is another one.
+    fn type_name(
+        self,
+        sql: &str,
+        TypeMention { id, place }: &TypeMention,
+    ) -> Option<(Range<usize>, String)> {
+        let name = |catalog: &Catalog| match catalog.text_objects.get(*id) {
+            Some(object) => Some(text_object::full_name(catalog, object)),
+            None => Some(full_name(catalog, catalog.types.get(*id)?)),
+        };
+        let new = name(self.after).filter(|after| name(self.before).as_ref() != Some(after))?;
+        if place.is_empty() {
+            return Some((
+                place.start..*token_places(sql).ok()?.get(&place.start)?,
+                quote_literal(&new),
+            ));
+        }
+        Some((place.clone(), new))
     }
 
     /// The name of a field, if it is another one.
@@ -338,7 +352,7 @@ impl<'a> Renaming<'a> {
             }
         }
         let types = mentions.types.iter();
-        changes.extend(types.filter_map(|ty| Some((ty.place.clone(), self.type_name(ty.id)?))));
+        changes.extend(types.filter_map(|ty| self.type_name(sql, ty)));
         let calls = mentions
             .calls
             .iter()

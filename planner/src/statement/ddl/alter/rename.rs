@@ -285,7 +285,7 @@ fn rename_schema(
     }))
 }
 
-/// The items that name types or functions of a schema.
+/// The items that name types, functions, collations or configurations of a schema.
 fn users_of_types_in(
     session: &SessionView<'_>,
     schema: &Schema,
@@ -293,6 +293,7 @@ fn users_of_types_in(
     let catalog = session.catalog;
     if catalog.types.iter().all(|ty| ty.schema != schema.id)
         && catalog.functions.iter().all(|f| f.schema != schema.id)
+        && catalog.text_objects.iter().all(|of| of.schema != schema.id)
     {
         return Ok(vec![]);
     }
@@ -306,7 +307,15 @@ fn users_of_types_in(
         return Err(unsupported_feature(what));
     }
     let items = catalog.items.values();
-    let items = items.filter(|item| texts_of(item).into_iter().any(has_it));
+    let has_collation = |id| {
+        catalog
+            .rules
+            .of(id)
+            .iter()
+            .any(|rule| rule.user_collation().is_some())
+    };
+    let items =
+        items.filter(|item| texts_of(item).into_iter().any(has_it) || has_collation(item.id));
     Ok(items.map(|item| item.id).collect())
 }
 

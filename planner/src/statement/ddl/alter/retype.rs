@@ -20,7 +20,6 @@ use crate::statement::ddl::rules::generation_of;
 use crate::statement::ddl::sequence::options::Options;
 use crate::statement::ddl::sequence::text::sequence_of;
 use crate::statement::ddl::trigger;
-use crate::statement::definition::declared::column_collation;
 use crate::statement::definition::stored::{independent_expr, plan_default};
 use crate::statement::query::item_kind;
 use crate::statement::rights::name_of;
@@ -279,37 +278,14 @@ fn is_number(expr: &Expr) -> bool {
 }
 
 impl Draft {
-    /// Notes that a column has another collation. The plans of views have the old one.
-    fn change_order(&mut self, catalog: &catalog::Catalog, column: usize) -> Result<(), SqlError> {
-        let mut views = catalog
-            .dependents_of(self.item.id)
-            .filter(|item| item.query_sql().is_some());
-        if let Some(view) = views.next() {
-            return Err(syntax::error::unsupported_feature(
-                "a new collation for a column of a table that a view reads",
-            )
-            .with_hint(format!(
-                "Drop view {}, and create it again afterwards.",
-                view.name
-            )));
-        }
-        self.typed.insert(column);
-        // Generated columns and the keys of unique indexes may compare the column, so all rows are computed again.
-        if self.retyped.iter().all(|(retyped, _)| *retyped != column) {
-            self.retyped
-                .push((column, plan::ScalarExpr::Column(column)));
-        }
-        Ok(())
-    }
-
     /// A new type of a column has its usual collation, unless another one is given.
     pub(super) fn set_collation(
         &mut self,
-        catalog: &catalog::Catalog,
+        session: &SessionView<'_>,
         column: &Ident,
         collation: Option<&ObjectName>,
     ) -> Result<(), SqlError> {
-        let at = self.column(column)?;
+        let (catalog, at) = (session.catalog, self.column(column)?);
         self.rules.retain(|rule| match rule {
             Rule::Declared(declared) => declared.part != Part::Column(at),
             Rule::Check(_)
@@ -319,17 +295,21 @@ impl Draft {
             | Rule::IndexOrder { .. }
             | Rule::Domain { .. } => true,
         });
-        if let Some(name) = collation {
-            let declared = column_collation(catalog, at, &self.table.columns[at].ty, name)?;
-            self.rules.extend(declared);
-        }
+        let mut domains = self.rules.iter().filter_map(Rule::domain);
+        let domain = domains.find(|(of, _)| *of == at).map(|(_, domain)| domain);
+        let declared = session.declared_collation(&self.table.columns[at].ty, domain, collation)?;
+        self.rules
+            .extend(declared.map(|collation| collation.into_rule(at)));
         let order = |rules| {
             let name = catalog::collation::collation_of(rules, at)
                 .or(catalog.default_collation_of(self.item.id));
             name.filter(|name| !crate::types::collation::is_by_bytes(name))
         };
-        if order(&self.rules) != order(catalog.rules.of(self.item.id)) {
-            self.change_order(catalog, at)?;
+        // Generated columns and the keys of unique indexes may compare the column, so all rows are computed again.
+        if order(&self.rules) != order(catalog.rules.of(self.item.id))
+            && self.retyped.iter().all(|(retyped, _)| *retyped != at)
+        {
+            self.retyped.push((at, plan::ScalarExpr::Column(at)));
         }
         Ok(())
     }

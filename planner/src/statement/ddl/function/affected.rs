@@ -129,6 +129,8 @@ impl Affected {
                 } else if let Some(function) = catalog.functions.get(id) {
                     self.add_name(catalog, function.schema, &function.name);
                     has_new_function = true;
+                } else if let Some(object) = catalog.text_objects.get(id) {
+                    self.add_name(catalog, object.schema, &object.name);
                 } else if let Some(ty) = catalog.types.get(id) {
                     let schema = catalog.schemas.get(&ty.schema);
                     self.whole_databases

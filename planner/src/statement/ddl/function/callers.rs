@@ -156,7 +156,7 @@ pub fn callers(catalog: &Catalog, affected: &Affected) -> Callers {
                 query::scalar(
                     planner,
                     &expr,
-                    &value_scope(&ty.stored()),
+                    &value_scope(&ty.stored(), None),
                     "check constraints",
                 )
                 .map(drop)

@@ -113,9 +113,9 @@ pub(super) fn define(
         replace::check_signature(catalog, old, &function)?;
         (function.id, function.owner) = (old.id, old.owner);
     }
-    if !function.input_types().any(TypeRef::is_polymorphic)
-        && function.types().any(TypeRef::is_polymorphic)
-    {
+    let lacks_input =
+        |is: fn(&TypeRef) -> bool| function.types().any(is) && !function.input_types().any(is);
+    if lacks_input(TypeRef::is_polymorphic) || lacks_input(TypeRef::is_any_range) {
         return Err(invalid("cannot determine result data type"));
     }
     complete(&mut function)?;

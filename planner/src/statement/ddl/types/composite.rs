@@ -4,7 +4,7 @@
 //! while a column has the type.
 
 use super::usage::users;
-use super::{AlterTypePlan, TypePlan};
+use super::{AlterTypePlan, TypePlan, collation_in_type};
 use crate::plans::Plan;
 use crate::session::SessionView;
 use crate::statement::ddl::create_as::is_pseudo;
@@ -13,6 +13,7 @@ use crate::statement::ddl::table::COLUMNS_MAX;
 use crate::statement::ddl::types::{new_type, with_texts};
 use crate::statement::query::item_kind;
 use crate::types::DeclaredType;
+use catalog::collation::DeclaredCollation;
 use catalog::functions::BodyForm;
 use catalog::types::{TypeKind, UserType};
 use plan::scalar::catalog_fns::has_names;
@@ -69,13 +70,14 @@ pub(super) fn create_composite(
         types: vec![],
         domains: vec![],
     };
-    for Attribute { name, data_type } in attributes {
+    let mut collations = vec![];
+    for attribute @ Attribute { name, .. } in attributes {
         let field = fold(name);
         if ty.position(&field).is_some() {
             let message = format!("column \"{field}\" specified more than once");
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(position(name.span)));
         }
-        add_attribute(session, &mut ty, name, data_type)?;
+        collations.push(add_attribute(session, &mut ty, attribute)?);
     }
     let ty = UserType {
         id,
@@ -84,17 +86,34 @@ pub(super) fn create_composite(
         name,
         owner: session.role()?.id,
         kind: TypeKind::Composite(Arc::new(ty)),
+        collations: without_defaults(collations),
     };
     Ok(TypePlan::create("CREATE TYPE", ty))
 }
 
+type FieldCollations = Vec<Option<DeclaredCollation>>;
+
+/// The list in the form in which it is read from a snapshot.
+fn without_defaults(collations: FieldCollations) -> FieldCollations {
+    if collations.iter().any(Option::is_some) {
+        collations
+    } else {
+        vec![]
+    }
+}
+
+/// Returns the collation of the new field.
 fn add_attribute(
     session: &SessionView<'_>,
     ty: &mut CompositeType,
-    name: &Ident,
-    data_type: &DataType,
-) -> Result<(), SqlError> {
+    Attribute {
+        name,
+        data_type,
+        collation,
+    }: &Attribute,
+) -> Result<Option<DeclaredCollation>, SqlError> {
     let DeclaredType { ty: field, domain } = attribute_type(session, name, data_type)?;
+    let collation = collation_in_type(session, &field, domain, collation.as_ref())?;
     if ty.names.len() == COLUMNS_MAX {
         let message = format!("tables can have at most {COLUMNS_MAX} columns");
         return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
@@ -102,7 +121,7 @@ fn add_attribute(
     ty.names.push(fold(name));
     ty.types.push(field);
     ty.domains.push(domain.map_or(0, GlobalId::oid));
-    Ok(())
+    Ok(collation)
 }
 
 fn attribute_type(
@@ -149,17 +168,24 @@ pub(super) fn alter_composite(
     change: &TypeChange,
     notices: &mut Vec<Notice>,
 ) -> Result<AlterTypePlan, SqlError> {
+    let mut collations = ty.collations.clone();
     let changed = match change {
         TypeChange::RenameAttribute { from, to } => {
             return renamed_attribute(session, ty, old, from, to);
         }
         TypeChange::Attributes(changes) => {
             let mut new = old.clone();
+            collations.resize(old.names.len(), None);
             for change in changes {
-                change_attribute(session, &mut new, change, notices)?;
+                change_attribute(session, &mut new, &mut collations, change, notices)?;
             }
+            collations = without_defaults(collations);
             // A notice may be all that comes of it.
-            if new.names != old.names || new.types != old.types || new.domains != old.domains {
+            if new.names != old.names
+                || new.types != old.types
+                || new.domains != old.domains
+                || collations != ty.collations
+            {
                 check_unstored(session, ty)?;
             }
             new
@@ -181,6 +207,7 @@ pub(super) fn alter_composite(
     };
     Ok(AlterTypePlan::of(UserType {
         kind: TypeKind::Composite(Arc::new(changed)),
+        collations,
         ..ty.clone()
     }))
 }
@@ -188,6 +215,7 @@ pub(super) fn alter_composite(
 fn change_attribute(
     session: &SessionView<'_>,
     ty: &mut CompositeType,
+    collations: &mut FieldCollations,
     change: &AttributeChange,
     notices: &mut Vec<Notice>,
 ) -> Result<(), SqlError> {
@@ -199,12 +227,12 @@ fn change_attribute(
         SqlError::new(SqlState::UNDEFINED_COLUMN, message)
     };
     match change {
-        AttributeChange::Add(Attribute { name, data_type }) => {
+        AttributeChange::Add(attribute @ Attribute { name, .. }) => {
             let field = fold(name);
             if ty.position(&field).is_some() {
                 return Err(attribute_exists(ty, &field));
             }
-            add_attribute(session, ty, name, data_type)?;
+            collations.push(add_attribute(session, ty, attribute)?);
         }
         AttributeChange::Drop { name, if_exists } => {
             let name = fold(name);
@@ -213,6 +241,7 @@ fn change_attribute(
                     ty.names.remove(at);
                     ty.types.remove(at);
                     ty.domains.remove(at);
+                    collations.remove(at);
                 }
                 None if *if_exists => {
                     let message = format!("{}, skipping", missing(&name).message);
@@ -221,10 +250,16 @@ fn change_attribute(
                 None => return Err(missing(&name)),
             }
         }
-        AttributeChange::Retype(Attribute { name, data_type }) => {
+        AttributeChange::Retype(Attribute {
+            name,
+            data_type,
+            collation,
+        }) => {
             let field = fold(name);
             let at = ty.position(&field).ok_or_else(|| missing(&field))?;
             let declared = attribute_type(session, name, data_type)?;
+            collations[at] =
+                collation_in_type(session, &declared.ty, declared.domain, collation.as_ref())?;
             ty.types[at] = declared.ty;
             ty.domains[at] = declared.domain.map_or(0, GlobalId::oid);
         }

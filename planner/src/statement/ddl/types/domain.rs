@@ -16,8 +16,10 @@ use crate::statement::ddl::table::check_default;
 use crate::statement::ddl::taken::free_name;
 use crate::statement::ddl::types::new_type;
 use crate::statement::definition::stored::{independent_expr, schema_planner};
+use crate::types::collation::Collation;
 use crate::types::declared::type_sql;
 use crate::types::{DeclaredType, cast};
+use catalog::collation::DeclaredCollation;
 use catalog::types::{DomainCheck, DomainType, TypeKind, UserType};
 use catalog::{Catalog, Column};
 use plan::ScalarExpr;
@@ -186,7 +188,7 @@ fn condition(
     check: &DomainCheck,
 ) -> Result<Condition, SqlError> {
     let expr = syntax::parse::parse_expr(&check.sql)?;
-    let scope = value_scope(&domain.base);
+    let scope = value_scope(&domain.base, catalog.collation_of_domain(domain.over));
     let expr = schema_planner(catalog, ty.schema, |planner| {
         boolean(planner, &expr, &scope)
     })?;
@@ -199,10 +201,12 @@ fn condition(
     })
 }
 
-/// The names that a condition can use: VALUE.
-pub(crate) fn value_scope(base: &SqlType) -> Scope {
+/// The names that a condition can use: VALUE. As in PostgreSQL, it has the collation of the base type.
+pub(crate) fn value_scope(base: &SqlType, collation: Option<&DeclaredCollation>) -> Scope {
     let column = ("value", base.clone().nullable(true));
-    desc_scope(&RelationDesc::from_columns([column]), None, "")
+    let mut scope = desc_scope(&RelationDesc::from_columns([column]), None, "");
+    scope.columns[0].collation = Collation::declared(collation);
+    scope
 }
 
 fn boolean(planner: &QueryContext<'_>, expr: &Expr, scope: &Scope) -> Result<HirScalar, SqlError> {
@@ -240,6 +244,11 @@ pub(super) fn create_domain(
 ) -> Result<Plan, SqlError> {
     let (schema, name) = new_type(session, name)?;
     let DeclaredType { ty, domain: over } = session.declared_type(base)?;
+    let given = options.iter().find_map(|of| match &of.option {
+        ColumnOption::Collation(name) => Some(name),
+        _ => None,
+    });
+    let collation = super::collation_in_type(session, &ty, over, given)?;
     let mut next_id = session.catalog.next_id;
     let mut id = || {
         next_id += 1;
@@ -288,6 +297,7 @@ pub(super) fn create_domain(
         name,
         owner: session.role()?.id,
         kind: TypeKind::Domain(domain),
+        collations: Vec::from_iter(collation.map(Some)),
     };
     Ok(TypePlan::create("CREATE DOMAIN", ty))
 }
@@ -324,7 +334,10 @@ fn domain_check(
         Some(given) => given,
         None => free_name(name, None, "check", |name| taken.contains(name)),
     };
-    let scope = value_scope(&domain.base);
+    let scope = value_scope(
+        &domain.base,
+        session.catalog.collation_of_domain(domain.over),
+    );
     let planner = QueryContext::new(session, ParamTypes::forbidden());
     let condition = boolean(&planner, expr, &scope)?;
     let text = without_parentheses(expr).to_string();

@@ -73,6 +73,7 @@ pub(super) fn create_enum(
         labels,
     };
     let ty = UserType {
+        collations: vec![],
         id: oid(0),
         array: oid(1),
         schema,

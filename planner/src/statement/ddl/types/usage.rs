@@ -48,7 +48,7 @@ pub(crate) fn texts_of_type(ty: &UserType) -> Vec<&str> {
 
 /// Whether a full name stands in a text, and not in a string or comment, or as a part of a longer
 /// one.
-pub(super) fn has_name(text: &str, name: &str) -> bool {
+pub(crate) fn has_name(text: &str, name: &str) -> bool {
     let goes_on = |c: char| c.is_alphanumeric() || matches!(c, '_' | '$' | '.');
     if !text.contains(name) {
         return false;

@@ -280,6 +280,8 @@ fn source_option(
         parser.expect_token(&Token::RParen)
     } else if parser.accept(&["KEEP", "SCHEMAS"]) {
         flag(parser, &mut options.keeps_schemas)
+    } else if parser.accept(&["KEEP", "COLLATIONS"]) {
+        flag(parser, &mut options.keeps_collations)
     } else if parser.peek_words(&["AUTO"]) {
         auto_add(parser, options)
     } else {

@@ -18,6 +18,7 @@ use crate::parse::ddl::constraint_notes::constraint_notes;
 use crate::parse::ddl::function::{alter_function, function_keyword};
 use crate::parse::ddl::retain::{alter_retain, peek_retain};
 use crate::parse::ddl::sequence::alter_sequence;
+use crate::parse::ddl::text_object::{alter_text_object, text_object_keyword};
 use crate::parse::ddl::timestamp_interval::{alter_timestamp_interval, peek_timestamp_interval};
 use crate::parse::ddl::trigger::{alter_trigger, trigger_action};
 use crate::parse::ddl::types::{alter_type, type_keyword};
@@ -41,6 +42,9 @@ pub(crate) fn alter(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     }
     if parser.accept(&["TRIGGER"]) {
         return alter_trigger(parser);
+    }
+    if let Some(kind) = text_object_keyword(parser) {
+        return alter_text_object(parser, kind);
     }
     if parser.accept(&["POLICY"]) {
         return alter_policy(parser);

@@ -41,6 +41,8 @@ pub(crate) fn comment(parser: &mut StatementParser<'_>) -> Parse<Statement> {
         }
     } else if let Some(keyword) = function_keyword(parser) {
         CommentOn::Function(function_name(parser, keyword)?)
+    } else if let Some(kind) = super::text_object::text_object_keyword(parser) {
+        CommentOn::TextObject(kind, parser.object_name()?)
     } else if parser.accept(&["TYPE"]) {
         CommentOn::Type(TypeKeyword::Type, parser.object_name()?)
     } else if parser.accept(&["DOMAIN"]) {

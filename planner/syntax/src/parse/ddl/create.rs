@@ -23,6 +23,7 @@ use crate::parse::ddl::create_as::{create_table_as, peek_create_table_as};
 use crate::parse::ddl::function::create_function;
 use crate::parse::ddl::like::create_table_like;
 use crate::parse::ddl::sequence::create_sequence;
+use crate::parse::ddl::text_object::create_text_object;
 use crate::parse::ddl::trigger::create_trigger;
 use crate::parse::ddl::types::{create_domain, create_type};
 use crate::parse::option::{self, parenthesized_options};
@@ -105,9 +106,13 @@ pub(super) fn create(parser: &mut StatementParser<'_>) -> Parse<Statement> {
         "POLICY" => create_policy(parser),
         "TRIGGER" | "CONSTRAINT" => create_trigger(parser),
         "AGGREGATE" => create_aggregate(parser),
-        "OPERATOR" | "RULE" | "PUBLICATION" | "SUBSCRIPTION" | "STATISTICS" | "COLLATION"
-        | "CAST" | "CONVERSION" | "LANGUAGE" | "TABLESPACE" | "SERVER" | "FOREIGN" | "EVENT"
-        | "TEXT" | "ACCESS" => Ok(parse::unsupported(parser, &format!("CREATE {kind}"))),
+        "COLLATION" => create_text_object(parser),
+        "TEXT" if parser.word(n + 2).as_deref() == Some("CONFIGURATION") => {
+            create_text_object(parser)
+        }
+        "OPERATOR" | "RULE" | "PUBLICATION" | "SUBSCRIPTION" | "STATISTICS" | "CAST"
+        | "CONVERSION" | "LANGUAGE" | "TABLESPACE" | "SERVER" | "FOREIGN" | "EVENT" | "TEXT"
+        | "ACCESS" => Ok(parse::unsupported(parser, &format!("CREATE {kind}"))),
         _ => {
             parser.expect("CREATE")?;
             Err(parser.unexpected())

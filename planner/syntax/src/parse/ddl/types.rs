@@ -71,11 +71,15 @@ fn attribute(parser: &mut StatementParser<'_>) -> Parse<Attribute> {
 
 fn attribute_type(parser: &mut StatementParser<'_>, name: Ident) -> Parse<Attribute> {
     let data_type = parser.sql(|p| p.parse_data_type())?;
-    // A field has no collation of its own.
-    if parser.accept(&["COLLATE"]) {
-        parser.object_name()?;
-    }
-    Ok(Attribute { name, data_type })
+    let collation = parser
+        .accept(&["COLLATE"])
+        .then(|| parser.object_name())
+        .transpose()?;
+    Ok(Attribute {
+        name,
+        data_type,
+        collation,
+    })
 }
 
 pub(super) fn create_domain(parser: &mut StatementParser<'_>) -> Parse<Statement> {

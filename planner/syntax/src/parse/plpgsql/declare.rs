@@ -41,9 +41,7 @@ impl BodyParser<'_> {
         }
         let is_constant = self.accept("CONSTANT");
         let ty = self.variable_type()?;
-        if self.accept("COLLATE") {
-            self.target()?;
-        }
+        let collation = self.accept("COLLATE").then(|| self.target()).transpose()?;
         let not_null = self.accept("NOT");
         if not_null {
             self.expect("NULL")?;
@@ -58,6 +56,7 @@ impl BodyParser<'_> {
         }
         Ok(DeclarationKind::Variable {
             ty,
+            collation,
             is_constant,
             not_null,
             value: has_value.then(|| self.expression(&[], false)).transpose()?,

@@ -1,7 +1,7 @@
 //! ENVELOPE UPSERT and WITHIN TIMESTAMP ORDER BY of SUBSCRIBE.
 
 use crate::ast::{OrderedColumn, SubscribeEnvelope};
-use crate::parse::{Parse, StatementParser};
+use crate::parse::{Parse, StatementParser, list};
 use repr::{SqlError, SqlState};
 use sqlparser::tokenizer::Token;
 
@@ -52,15 +52,4 @@ fn ordered_column(parser: &mut StatementParser<'_>) -> Parse<OrderedColumn> {
         desc,
         nulls_last,
     })
-}
-
-fn list<T>(
-    parser: &mut StatementParser<'_>,
-    element: fn(&mut StatementParser<'_>) -> Parse<T>,
-) -> Parse<Vec<T>> {
-    let mut all = vec![element(parser)?];
-    while parser.accept_token(&Token::Comma) {
-        all.push(element(parser)?);
-    }
-    Ok(all)
 }

@@ -123,6 +123,9 @@ impl State {
                 Frame::Access(access) => loader.catalog.access = access,
                 Frame::Settings(settings) => loader.catalog.settings = settings,
                 Frame::External(secret) => Arc::make_mut(&mut loader.catalog.externals).put(secret),
+                Frame::TextObject(object) => {
+                    Arc::make_mut(&mut loader.catalog.text_objects).put(object)
+                }
                 Frame::Function(function) => loader.catalog.functions.put(function),
                 Frame::Logins(logins) => loader.catalog.logins = logins,
                 Frame::Templates(ids) => Arc::make_mut(&mut loader.catalog.logins).templates = ids,

@@ -43,6 +43,7 @@ impl CatalogHeader {
             comments: _,
             types: _,
             functions: _,
+            text_objects: _,
             externals: _,
             access: _,
             grants: _,

@@ -2,7 +2,8 @@
 
 use super::{FuncDef, configuration, fallible};
 use crate::scalar::func::EvalResult;
-use repr::json::{Event, Events, JsonValue, escape_into, parse_jsonb};
+use crate::scalar::func::json_strings::map_strings;
+use repr::json::{Event, Events, JsonValue, parse_jsonb};
 use repr::{Datum, JsonbRef, RowArena, SqlError, SqlState};
 use std::borrow::Cow;
 use text_search::Document;
@@ -99,32 +100,4 @@ fn to_vector<'a>(a: &[Datum<'_>], arena: &'a RowArena) -> EvalResult<'a> {
         }
     }
     Ok(document.finish()?.into_datum(arena))
-}
-
-/// The JSON text with other strings as values, and without white space between its tokens.
-fn map_strings(
-    text: &str,
-    change: impl Fn(&str) -> Result<String, SqlError>,
-) -> Result<String, SqlError> {
-    let (mut events, mut out) = (Events::new(text), String::new());
-    let quote =
-        |text: &str, out: &mut String| escape_into(text, out).expect("strings take all text");
-    while let Some(event) = events.next()? {
-        if !matches!(event, Event::ArrayEnd | Event::ObjectEnd)
-            && !out.is_empty()
-            && !out.ends_with(['[', '{', ':'])
-        {
-            out.push(',');
-        }
-        match event {
-            Event::String(string) => quote(&change(&string)?, &mut out),
-            Event::Key(key) => {
-                quote(&key, &mut out);
-                out.push(':');
-            }
-            _ => out.push_str(&text[events.start()..events.end()]),
-        }
-        crate::effort::hold_row(out.len())?;
-    }
-    Ok(out)
 }

@@ -1,10 +1,9 @@
-//! The names of configurations and dictionaries. They are built in, so no catalog is needed.
+//! The names of configurations and dictionaries. The built-in ones need no catalog.
 
 use super::{FuncDef, fallible, strict};
-use crate::scalar::catalog_fns::number;
-use crate::scalar::func::text::unaccent::unaccent;
+use crate::scalar::catalog_fns::{RegKind, number};
 use repr::{Datum, SqlError, SqlState};
-use text_search::{Configuration, Dictionary};
+use text_search::{BuiltInConfiguration, Dictionary, UNACCENT, unaccent};
 
 /// PostgreSQL's languages for which there is no stemmer here.
 const MISSING: [&str; 10] = [
@@ -20,35 +19,44 @@ const MISSING: [&str; 10] = [
     "yiddish",
 ];
 
-/// The dictionary of the extension of that name. No configuration uses it.
-const UNACCENT: (u32, &str) = (13205, "unaccent");
-
 pub(super) static TABLE: &[FuncDef] = &[
-    fallible("ts_configuration_in", |_, _, a, _| {
+    fallible("ts_configuration_in", |ctx, _, a, _| {
         let name = a[0].unwrap_str();
-        Ok(Datum::Oid(number(name)?.map_or_else(
-            || configuration_named(name).map(Configuration::oid),
-            Ok,
-        )?))
+        let named = || match (configuration_named(name), &ctx.catalog) {
+            (Err(_), Some(catalog)) => catalog.lookup(RegKind::Configuration, name),
+            (built_in, _) => built_in.map(BuiltInConfiguration::oid),
+        };
+        Ok(Datum::Oid(number(name)?.map_or_else(named, Ok)?))
     }),
+    // Finds a name or an OID among records of a name, an OID and a packed mapping. NULL if it is not there.
+    strict("ts_configuration_mapping", |_, _, a, _| {
+        let name = if let Datum::String(name) = a[0] {
+            Some(unqualified(name))
+        } else {
+            None
+        };
+        let mut known = a[1]
+            .unwrap_array()
+            .iter()
+            .map(|entry| Vec::from_iter(entry.unwrap_record().iter()));
+        let found =
+            known.find(|entry| entry[1] == a[0] || name.as_deref() == Some(entry[0].unwrap_str()));
+        Ok(found.map_or(Datum::Null, |entry| entry[2]))
+    })
+    .nullable(),
     fallible("ts_dictionary_in", |_, _, a, _| {
         let name = a[0].unwrap_str();
-        // An extension's objects are found under the name of any schema.
-        if unqualified(name).rsplit('.').next() == Some(UNACCENT.1) {
-            return Ok(Datum::Oid(UNACCENT.0));
-        }
-        Ok(Datum::Oid(number(name)?.map_or_else(
-            || dictionary_named(name).map(Dictionary::oid),
-            Ok,
-        )?))
-    }),
-    strict("ts_configuration_out", |_, _, a, arena| {
-        let name = Configuration::by_oid(a[0].unwrap_oid())
-            .ok()
-            .map(Configuration::name);
-        Ok(Datum::String(
-            name.unwrap_or_else(|| arena.push_string(unknown(a[0]))),
+        Ok(Datum::Oid(
+            number(name)?.map_or_else(|| dictionary_named(name), Ok)?,
         ))
+    }),
+    strict("ts_configuration_out", |ctx, _, a, arena| {
+        let oid = a[0].unwrap_oid();
+        let of_user = || ctx.catalog.as_ref()?.display(RegKind::Configuration, oid);
+        Ok(Datum::String(match BuiltInConfiguration::by_oid(oid) {
+            Some(built_in) => built_in.name(),
+            None => arena.push_string(of_user().unwrap_or_else(|| unknown(a[0]))),
+        }))
     }),
     strict("ts_dictionary_out", |_, _, a, arena| {
         if a[0].unwrap_oid() == UNACCENT.0 {
@@ -112,15 +120,24 @@ pub(super) fn missing(kind: &str, name: &str) -> SqlError {
 
 /// # Errors
 /// 42704, or 0A000 for a language that only PostgreSQL has.
-pub fn configuration_named(name: &str) -> Result<Configuration, SqlError> {
+pub fn configuration_named(name: &str) -> Result<BuiltInConfiguration, SqlError> {
     let name = unqualified(name);
-    (Configuration::all().find(|of| of.name() == name))
+    (BuiltInConfiguration::all().find(|of| of.name() == name))
         .ok_or_else(|| missing("configuration", &name))
 }
 
+/// The OID of a dictionary.
+///
 /// # Errors
 /// As [`configuration_named`].
-pub fn dictionary_named(name: &str) -> Result<Dictionary, SqlError> {
+pub fn dictionary_named(name: &str) -> Result<u32, SqlError> {
     let name = unqualified(name);
-    (Dictionary::all().find(|of| of.name() == name)).ok_or_else(|| missing("dictionary", &name))
+    // An extension's objects are found under the name of any schema.
+    if name.rsplit('.').next() == Some(UNACCENT.1) {
+        return Ok(UNACCENT.0);
+    }
+    let found = Dictionary::all().find(|of| of.name() == name);
+    found
+        .map(Dictionary::oid)
+        .ok_or_else(|| missing("dictionary", &name))
 }

@@ -6,6 +6,7 @@ use crate::effort::hold_row;
 use repr::{Datum, Row, RowArena, SqlError};
 use serde::{Deserialize, Serialize};
 use text_search::parser::{PARSER_OID, TokenKind, Tokens};
+use text_search::{UNACCENT, unaccent};
 
 /// Append only. From level 4 on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -85,15 +86,31 @@ impl SearchRows {
                 for token in Tokens::new(args[1].unwrap_str()) {
                     let (kind, text) = token.map(|token| (token.kind, token.text))?;
                     let dictionary = configuration.dictionary(kind);
-                    let oid = dictionary.map(|of| Datum::Oid(of.oid()));
-                    let lexemes = dictionary
-                        .map(|of| array_of(of.lexeme(text).as_deref().map(Datum::String), &arena));
+                    let filter = configuration
+                        .removes_accents(kind)
+                        .then_some(Datum::Oid(UNACCENT.0));
+                    let listed = filter
+                        .into_iter()
+                        .chain(dictionary.map(|of| Datum::Oid(of.oid())));
+                    // As in PostgreSQL, the first dictionary with a result is shown, even if it only filters.
+                    let plain = filter.map(|_| unaccent(text)).filter(|plain| plain != text);
+                    let (oid, lexemes) = match (&plain, dictionary) {
+                        (Some(plain), _) => {
+                            (filter, Some(array_of([Datum::String(plain)], &arena)))
+                        }
+                        (None, Some(of)) => {
+                            let lexemes =
+                                array_of(of.lexeme(text).as_deref().map(Datum::String), &arena);
+                            (Some(Datum::Oid(of.oid())), Some(lexemes))
+                        }
+                        (None, None) => (None, None),
+                    };
                     let (alias, description) = (kind.alias().into(), kind.description().into());
                     push(&[
                         alias,
                         description,
                         text.into(),
-                        array_of(oid, &arena),
+                        array_of(listed, &arena),
                         oid.into(),
                         lexemes.into(),
                     ])?;
