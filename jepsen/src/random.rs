@@ -30,6 +30,7 @@ mod recursion;
 mod standard;
 mod subquery;
 mod subscriber;
+mod text;
 mod watchers;
 mod window;
 mod world;
@@ -502,7 +503,7 @@ impl Sides {
             for table in &history.tables {
                 must(sql, &format!("{table}{retain}")).await?;
             }
-            for definition in function::DEFINITIONS {
+            for definition in text::DEFINITIONS.into_iter().chain(function::DEFINITIONS) {
                 must(sql, definition).await?;
             }
             for view in &history.views {
@@ -742,7 +743,7 @@ fn script(history: &History, query: &Query) -> String {
     let tables = Vec::from_iter(history.tables.iter().map(retained));
     let indexes = history.indexes.iter().map(String::as_str);
     let mut lines: Vec<&str> = tables.iter().map(String::as_str).collect();
-    lines.extend(function::DEFINITIONS);
+    lines.extend(text::DEFINITIONS.into_iter().chain(function::DEFINITIONS));
     lines.extend(views.iter().map(String::as_str));
     if history.indexes_first {
         lines.extend(indexes.clone());

@@ -3,7 +3,7 @@
 use super::dice::Dice;
 use super::function;
 use super::world::{NUMBERS, Table, Type};
-use super::{query, subquery};
+use super::{query, subquery, text};
 
 /// A column that an expression may name.
 #[derive(Clone, Debug)]
@@ -52,6 +52,11 @@ pub fn of(kind: Type, scope: &Scope, depth: u32, dice: &mut Dice) -> String {
         && let Some(call) = function::call(kind, scope, d, dice)
     {
         return call;
+    }
+    if dice.chance(10)
+        && let Some(expression) = text::expression(kind, scope, d, dice)
+    {
+        return expression;
     }
     match kind {
         Type::Int => int(scope, d, dice),
@@ -312,6 +317,11 @@ pub fn boolean(scope: &Scope, d: u32, dice: &mut Dice) -> String {
         return format!("({subquery})");
     }
     let next = d.saturating_sub(1);
+    if dice.chance(8)
+        && let Some(condition) = text::expression(Type::Bool, scope, next, dice)
+    {
+        return condition;
+    }
     let kind = *dice.pick(&[
         Type::Int,
         Type::Int,

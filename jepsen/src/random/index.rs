@@ -3,8 +3,8 @@
 //! All expressions here call their relation `r`, and never fail.
 
 use super::dice::Dice;
-use super::document;
 use super::world::{Column, NUMBERS, Table, Type};
+use super::{document, text};
 
 const DIRECTIONS: [&str; 6] = ["", "", "", " desc", " nulls first", " desc nulls last"];
 
@@ -98,6 +98,7 @@ impl Key {
             (Type::Int, 1) => (format!("({x} % 3)"), Type::Int),
             (Type::Int, 2) => (format!("coalesce({x}, r.k)"), Type::Int),
             (Type::Text, 0..4) => (format!("lower({x})"), Type::Text),
+            (Type::Text, 5..10) => (format!("({x} {})", text::COLLATION), Type::Text),
             (Type::Text | Type::Char, 4) => (format!("length({x})"), Type::Int),
             (Type::Numeric, 0..3) => (format!("round({x})"), Type::Numeric),
             (Type::Timestamp, 0..4) => (format!("({x}::date)"), Type::Date),
