@@ -1,5 +1,7 @@
 //! Sorts, limits and projects the rows of a peek into a query's result.
 
+mod by_prefixes;
+
 use crate::mir::ColumnOrder;
 use repr::{Datum, Diff, Row, RowPacker, SqlError, SqlState};
 use serde::{Deserialize, Serialize};
@@ -250,6 +252,9 @@ pub fn sorted(rows: &[(Row, Diff)], order: &[ColumnOrder], wanted: Option<u64>) 
         }
         positions.truncate(wanted);
     }
-    positions.sort_unstable_by(compare);
+    match order.first() {
+        Some(first) => by_prefixes::sort(&mut positions, first, |at| keys[at * width], compare),
+        None => positions.sort_unstable_by(compare),
+    }
     positions
 }

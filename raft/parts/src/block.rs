@@ -20,7 +20,7 @@ use repr::{byte_prefix, compare_bytes};
 
 use crate::part::FORMAT;
 use crate::{Extent, KeyRange, Part, PartId, Result, damaged};
-use directory::Directory;
+use directory::KeyDirectory;
 
 /// LZ4 cannot compress by more.
 const RATIO_MAX: usize = 256;
@@ -39,7 +39,7 @@ pub struct Block {
     bytes: Vec<u8>,
     slots: Vec<Slot>,
     /// Only a block that was read from a part has one. The first search fills it.
-    directory: Option<OnceLock<Directory>>,
+    directory: Option<OnceLock<KeyDirectory>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -71,7 +71,7 @@ impl Block {
         let directory = self
             .directory
             .as_ref()
-            .map_or(0, |_| self.len() * Directory::ENTRY_BYTES);
+            .map_or(0, |_| self.len() * KeyDirectory::ENTRY_BYTES);
         self.bytes.len() + size_of_val(&*self.slots) + directory
     }
 
@@ -144,7 +144,7 @@ impl Block {
         let directory = self
             .directory
             .as_ref()
-            .map(|directory| directory.get_or_init(|| Directory::new(self)));
+            .map(|directory| directory.get_or_init(|| KeyDirectory::new(self)));
         let among = directory.map_or(0..self.len(), |directory| directory.candidates(key));
         among.start
             + self.slots[among]

@@ -53,7 +53,9 @@ pub(crate) fn children(node: &Block, range: &KeyRange) -> Range<usize> {
 pub(crate) fn children_with<'a>(node: &'a Block, key: &'a [u8]) -> impl Iterator<Item = Entry<'a>> {
     let first = node.seek(key);
     (first..node.len())
-        .take_while(move |at| *at == first || node.entry(at - 1).key == key)
+        .take_while(move |at| {
+            *at == first || repr::compare_bytes(node.entry(at - 1).key, key).is_eq()
+        })
         .map(|at| node.entry(at))
 }
 

@@ -3,11 +3,11 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use repr::Timestamp;
+use repr::{Timestamp, compare_bytes};
 
 use crate::index::{self, child, children, children_with};
 use crate::part::bound;
-use crate::{Block, Caching, Entry, Extent, Part, PartRef, Result, Run, Scan, Store};
+use crate::{Block, Caching, Entry, Extent, Part, PartId, PartRef, Result, Run, Scan, Store};
 
 /// The root and the index blocks.
 const INDEX_LEVELS: usize = 2;
@@ -43,9 +43,10 @@ impl KeyRange {
 fn parts_within(run: &Run, start: &[u8], end: Option<&[u8]>) -> Range<usize> {
     let first = run
         .0
-        .partition_point(|listed| *listed.part.last < *bound(start));
-    let count =
-        run.0[first..].partition_point(|listed| end.is_none_or(|end| *listed.part.first <= *end));
+        .partition_point(|listed| compare_bytes(&listed.part.last, bound(start)).is_lt());
+    let count = run.0[first..].partition_point(|listed| {
+        end.is_none_or(|end| compare_bytes(&listed.part.first, end).is_le())
+    });
     first..first + count
 }
 
@@ -56,14 +57,54 @@ pub fn find(
     key: &[u8],
     visit: &mut dyn FnMut(Entry<'_>),
 ) -> Result<()> {
+    find_through(
+        run,
+        key,
+        |_, part, extent| store.block(part, extent, Caching::Keep),
+        visit,
+    )
+}
+
+/// The blocks that the last search in a run has read. Ascending keys share most of them, and then need not ask the
+/// cache.
+#[derive(Default)]
+pub struct SearchPath([Option<(PartId, Extent, Arc<Block>)>; 4]);
+
+impl SearchPath {
+    /// As [`find`].
+    pub fn find(
+        &mut self,
+        store: &dyn Store,
+        run: &Run,
+        key: &[u8],
+        visit: &mut dyn FnMut(Entry<'_>),
+    ) -> Result<()> {
+        let read = |step: usize, part: &Part, extent| match &self.0[step] {
+            Some((id, known, block)) if (*id, *known) == (part.id, extent) => Ok(Arc::clone(block)),
+            _ => {
+                let block = store.block(part, extent, Caching::Keep)?;
+                self.0[step] = Some((part.id, extent, Arc::clone(&block)));
+                Ok(block)
+            }
+        };
+        find_through(run, key, read, visit)
+    }
+}
+
+/// `read` also gets the step of the search: 0 for the root, then the filter, the index block and the data block.
+fn find_through(
+    run: &Run,
+    key: &[u8],
+    mut read: impl FnMut(usize, &Part, Extent) -> Result<Arc<Block>>,
+    visit: &mut dyn FnMut(Entry<'_>),
+) -> Result<()> {
     for PartRef { part, at } in &run.0[parts_within(run, key, Some(key))] {
-        let read = |extent| store.block(part, extent, Caching::Keep);
-        for section in children_with(&*read(part.root)?, key) {
-            if !index::may_contain(&*read(index::filter(part, section)?)?, key) {
+        for section in children_with(&*read(0, part, part.root)?, key) {
+            if !index::may_contain(&*read(1, part, index::filter(part, section)?)?, key) {
                 continue;
             }
-            for block in children_with(&*read(child(part, section)?)?, key) {
-                for entry in read(child(part, block)?)?.find(key) {
+            for block in children_with(&*read(2, part, child(part, section)?)?, key) {
+                for entry in read(3, part, child(part, block)?)?.find(key) {
                     visit(Entry {
                         time: at.unwrap_or(entry.time),
                         ..entry

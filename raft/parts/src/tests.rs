@@ -97,6 +97,10 @@ proptest! {
         let mut found = 0;
         runs.iter().for_each(|run| find(&*store, run, &start, &mut |entry| found += entry.diff).unwrap());
         assert_eq!(found, all.iter().filter(|(entry, _)| entry.0 == start).map(|(_, diff)| diff).sum::<i64>());
+        let (mut path, mut through_path) = (SearchPath::default(), 0);
+        let keys = BTreeSet::from_iter(inputs[0].iter().map(|((key, ..), _)| key));
+        keys.iter().for_each(|key| path.find(&*store, &runs[0], key, &mut |entry| through_path += entry.diff).unwrap());
+        assert_eq!(through_path, inputs[0].iter().map(|(_, diff)| diff).sum::<i64>());
         let mut skipping = Merge::new(&store, &runs, &[], Scan::at(4));
         let content = BTreeMap::from_iter(model(&all, &Scan::at(4)).into_iter().map(|((key, value, _), diff)| ((key, value), diff)));
         for pair in BTreeSet::from_iter(all.iter().step_by(7).flat_map(|((key, value, _), _)| [(key.clone(), value.clone()), (key.clone(), vec![9])])) {

@@ -17,7 +17,7 @@ mod validate;
 
 use std::sync::Arc;
 
-use parts::{Block, Entry, Merge, Result, Run, Scan};
+use parts::{Block, Entry, Merge, Result, Run, Scan, SearchPath};
 use repr::{Diff, Row, RowPacker, RowRef, SqlError, SqlState, Timestamp};
 
 pub(crate) use build::ForestWriter;
@@ -231,6 +231,25 @@ impl TreeReader {
     fn values(&self, key: &[u8], ts: Timestamp) -> Result<Vec<(Vec<u8>, Diff)>> {
         let mut values = Counts::default();
         self.find(key, &mut |entry| values.add_until(ts, entry))?;
+        Ok(values.finish())
+    }
+
+    /// The same for a key near the last one. `paths` has one for each run.
+    fn values_near(
+        &self,
+        key: &[u8],
+        ts: Timestamp,
+        paths: &mut [SearchPath],
+    ) -> Result<Vec<(Vec<u8>, Diff)>> {
+        let mut values = Counts::default();
+        let mut add = |entry: Entry<'_>| values.add_until(ts, entry);
+        self.tail
+            .iter()
+            .flat_map(|block| block.find(key))
+            .for_each(&mut add);
+        for (run, path) in self.runs.iter().zip(paths) {
+            path.find(&*self.store, run, key, &mut add)?;
+        }
         Ok(values.finish())
     }
 

@@ -11,19 +11,19 @@ use repr::{byte_prefix, compare_bytes};
 use super::Block;
 
 #[derive(Debug)]
-pub(super) struct Directory {
+pub(super) struct KeyDirectory {
     /// The bytes with which all keys begin.
     common: Box<[u8]>,
     /// The next four bytes of each key, padded with zeros.
     heads: Box<[u32]>,
 }
 
-impl Directory {
+impl KeyDirectory {
     /// The memory for each entry.
     pub const ENTRY_BYTES: usize = size_of::<u32>();
 
     /// The block must be sorted, and not empty.
-    pub fn new(block: &Block) -> Directory {
+    pub fn new(block: &Block) -> KeyDirectory {
         let (first, last) = (block.pair(0).0, block.pair(block.len() - 1).0);
         let common = first
             .iter()
@@ -31,7 +31,7 @@ impl Directory {
             .take_while(|(a, b)| a == b)
             .take(COMMON_BYTES_MAX)
             .count();
-        Directory {
+        KeyDirectory {
             common: first[..common].into(),
             heads: (0..block.len())
                 .map(|at| head(block.pair(at).0.get(common..).unwrap_or_default()))

@@ -21,11 +21,11 @@ pub struct ForestWriter {
 /// The same for one tree.
 struct TreeWriter {
     projection: Projection,
-    builder: Builder,
+    builder: TreeBuilder,
     buffers: EntryBuffers,
 }
 
-enum Builder {
+enum TreeBuilder {
     Entries(Box<RunBuilder>),
     Postings(PostingsBuilder),
 }
@@ -33,8 +33,8 @@ enum Builder {
 impl TreeWriter {
     fn new(store: &Arc<dyn Store>, projection: Projection, buffer_bytes: usize) -> TreeWriter {
         let builder = match projection.key.is_inverted() {
-            true => Builder::Postings(PostingsBuilder::new(store, buffer_bytes)),
-            false => Builder::Entries(Box::new(RunBuilder::new(store, buffer_bytes))),
+            true => TreeBuilder::Postings(PostingsBuilder::new(store, buffer_bytes)),
+            false => TreeBuilder::Entries(Box::new(RunBuilder::new(store, buffer_bytes))),
         };
         TreeWriter {
             projection,
@@ -46,13 +46,13 @@ impl TreeWriter {
     #[inline]
     fn push(&mut self, row: RowRef<'_>, time: Timestamp, diff: Diff) -> Result<()> {
         match &mut self.builder {
-            Builder::Entries(builder) => {
+            TreeBuilder::Entries(builder) => {
                 self.projection
                     .entries((row, time, diff), &mut self.buffers, |entry| {
                         builder.push(entry)
                     })
             }
-            Builder::Postings(builder) => {
+            TreeBuilder::Postings(builder) => {
                 let (terms, value) = self.projection.postings(row, &mut self.buffers);
                 builder.push(terms, value, time, diff)
             }
@@ -61,8 +61,8 @@ impl TreeWriter {
 
     fn finish(self) -> Result<Run> {
         match self.builder {
-            Builder::Entries(builder) => builder.finish(),
-            Builder::Postings(builder) => builder.finish(),
+            TreeBuilder::Entries(builder) => builder.finish(),
+            TreeBuilder::Postings(builder) => builder.finish(),
         }
     }
 }

@@ -8,7 +8,7 @@
 //! so a search remembers no rows. The entries of one term are in the order of their row keys, so its
 //! filters are read alongside, as in a merge join that skips.
 
-use parts::{KeyRange, Merge, Result, Run, Scan};
+use parts::{KeyRange, Merge, Result, Run, Scan, SearchPath};
 use repr::{Diff, RowPacker, RowRef, Timestamp};
 
 use super::tail::BlockList;
@@ -91,6 +91,7 @@ impl InvertedIndex {
             return Ok(());
         };
         let mut of_row = KeyBuffers::default();
+        let mut paths = Vec::from_iter(tree.rows.runs.iter().map(|_| SearchPath::default()));
         let is_read = |term: &&Term| {
             let first = terms.ranges().partition_point(|range| range.end() < *term);
             terms
@@ -132,7 +133,7 @@ impl InvertedIndex {
                         .find(is_read);
                     least.is_none_or(|least| least.to_be_bytes() != entry.key) || see(row, diff)
                 };
-                if !tree.fetch(entry.value, self.ts, &mut see_once)? {
+                if !tree.fetch(entry.value, self.ts, &mut paths, &mut see_once)? {
                     return Ok(());
                 }
             }
@@ -147,12 +148,12 @@ impl InvertedIndex {
         terms: &SearchTerms,
         range: &TermRange,
         go_on: KeepRunning<'_>,
-    ) -> Result<Vec<Filter>> {
+    ) -> Result<Vec<TermFilter>> {
         let term = *range.start();
         if term != *range.end() || terms.filters(term, u64::MAX).next().is_none() {
             return Ok(vec![]);
         }
-        let open = |term| Filter {
+        let open = |term| TermFilter {
             term,
             entries: self.entries(tree, &(term..=term), go_on),
         };
@@ -208,10 +209,11 @@ impl InvertedTree {
         &self,
         row_key: &[u8],
         ts: Timestamp,
+        paths: &mut [SearchPath],
         see: &mut dyn FnMut(RowRef<'_>, Diff, bool) -> bool,
     ) -> Result<bool> {
         if row_key.len() < ROW_KEY_BYTES_MAX {
-            let rows = self.rows.values(row_key, ts)?;
+            let rows = self.rows.values_near(row_key, ts, paths)?;
             for (row, diff) in &rows {
                 if !see(as_row(row)?, *diff, rows.len() == 1) {
                     return Ok(false);
@@ -233,14 +235,14 @@ impl InvertedTree {
 }
 
 /// The entries of a term that every matching row has.
-struct Filter {
+struct TermFilter {
     term: Term,
     entries: Merge,
 }
 
 /// Whether a row with this key has all terms. The keys of successive calls must ascend.
-fn all_have(filters: &mut [Filter], row_key: &[u8]) -> Result<bool> {
-    for Filter { term, entries } in filters {
+fn all_have(filters: &mut [TermFilter], row_key: &[u8]) -> Result<bool> {
+    for TermFilter { term, entries } in filters {
         if entries.count_of((&term.to_be_bytes(), row_key))? == 0 {
             return Ok(false);
         }
