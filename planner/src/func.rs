@@ -219,6 +219,10 @@ pub fn build(
         args: types,
         ret,
     } = candidate;
+    let order = match signature.func {
+        "width_bucket_array" => coercer.session.collations().order(&args, &types[0])?,
+        _ => None,
+    };
     let mut coerced = vec![];
     for (arg, ty) in args.into_iter().zip(&types) {
         // The modifiers of arguments are kept where the type does not change.
@@ -236,7 +240,9 @@ pub fn build(
             let element = ty.element();
             check_equality(element.as_ref().unwrap_or(ty), 0)?;
         }
-        coerced.push(if compares_elements(signature.func) {
+        coerced.push(if let Some(order) = &order {
+            order.key(Typed::new(arg, ty.clone())).expr
+        } else if compares_elements(signature.func) {
             unpadded(arg, ty)?
         } else {
             arg

@@ -75,7 +75,7 @@ pub struct QueryContext<'a> {
     keeps_order: Cell<bool>,
     /// The statement takes the first rows of its query, or writes them in their order.
     root_keeps_order: Cell<bool>,
-    inherited: RefCell<expr::inherited::Inherited>,
+    inherited: RefCell<expr::inherited::OperandTraits>,
     view_orders: order::view_order::ViewOrders,
     locking: RefCell<select::locking::Locking>,
     pub(crate) inlining: inline::Inlining,

@@ -35,6 +35,7 @@ pub use ddl::retain::can_retain;
 pub use ddl::rules::{KeyPart, RowRules, RuleViolation, default_value, key_parts};
 pub use ddl::sequence::{AlterSequencePlan, check_restart};
 pub use ddl::temporary::TemporaryPlan;
+pub use ddl::text_object::usage::text_object_users;
 pub use ddl::types::upstream::{follow_labels, plan_label_renames, source_of_type};
 pub use ddl::types::{AlterTypePlan, DomainRule, DomainScan, TypePlan, TypeStep, broken_rule};
 pub use definition::stored::{

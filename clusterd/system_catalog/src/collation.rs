@@ -36,6 +36,27 @@ pub(super) fn oid_of_declared(collation: &DeclaredCollation) -> Option<u32> {
         .or_else(|| oid_of(&collation.order))
 }
 
+/// The columns by which information_schema names a collation. They are NULL for the default.
+pub(super) fn standard_names<'a>(
+    ctx: &BuiltinCtx<'a>,
+    collation: Option<&'a DeclaredCollation>,
+) -> [(&'static str, Datum<'a>); 3] {
+    let of_user = collation.and_then(|of| ctx.catalog.text_objects.get(of.object?));
+    let names = match of_user {
+        Some(object) => ctx
+            .catalog
+            .schemas
+            .get(&object.schema)
+            .map(|schema| (&*schema.name, &*object.name)),
+        None => collation.map(|of| (PG_CATALOG, &*of.order)),
+    };
+    [
+        ("collation_catalog", names.map(|_| ctx.database).into()),
+        ("collation_schema", names.map(|(schema, _)| schema).into()),
+        ("collation_name", names.map(|(_, name)| name).into()),
+    ]
+}
+
 fn hashed(name: &str) -> u32 {
     let hash = name.bytes().fold(0x811c_9dc5_u32, |hash, byte| {
         (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)

@@ -5,7 +5,6 @@ use super::environment::database_oid;
 use super::object::{PUBLIC, oid};
 use super::table::{Table, attribute_number};
 use catalog::Subject;
-use catalog::text_objects::TextObjectKind;
 use planner::builtin::lookup;
 use planner::session::{MZ_CATALOG, PG_CATALOG};
 use repr::{Datum, GlobalId};
@@ -75,10 +74,11 @@ pub(super) fn descriptions<'a>(ctx: &BuiltinCtx<'a>) -> impl Iterator<Item = Des
             Subject::Trigger(id) => ("pg_trigger", oid(id.0), 0),
             Subject::Policy(id) => ("pg_policy", oid(id.0), 0),
             Subject::Function(id) => ("pg_proc", oid(id.0), 0),
-            Subject::TextObject(id) => match catalog.text_objects.get(*id)?.kind() {
-                TextObjectKind::Collation => ("pg_collation", oid(id.0), 0),
-                TextObjectKind::Configuration => ("pg_ts_config", oid(id.0), 0),
-            },
+            Subject::TextObject(id) => (
+                super::text_object::class(catalog.text_objects.get(*id)?.kind()),
+                oid(id.0),
+                0,
+            ),
             Subject::Type(id) => ("pg_type", oid(id.0), 0),
             Subject::External(id) => ("mz_secrets", oid(id.0), 0),
         };

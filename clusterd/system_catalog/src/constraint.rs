@@ -152,7 +152,7 @@ pub(super) fn pg_constraint(ctx: &BuiltinCtx<'_>, table: &mut Table) {
 pub(super) type Dependency = ((&'static str, u32), (&'static str, u32, i16), &'static str);
 
 fn dependencies(ctx: &BuiltinCtx<'_>) -> Vec<Dependency> {
-    let mut found: Vec<Dependency> = vec![];
+    let mut found = super::text_object::dependencies(ctx);
     for (object, item) in ctx.user_relations() {
         if matches!(item.kind, ItemKind::View(_) | ItemKind::MaterializedView(_)) {
             found.push((("pg_rewrite", object.oid), ("pg_class", object.oid, 0), "i"));

@@ -72,7 +72,11 @@ pub(super) fn pg_database(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             ("datconnlimit", Datum::Int32(-1)),
             ("dattablespace", Datum::Oid(DEFAULT_TABLESPACE)),
             ("datcollate", libc_locale),
-            ("datctype", libc_locale),
+            // With C, PostgreSQL would find other words in the text of a restored dump.
+            (
+                "datctype",
+                icu_locale.map_or(libc_locale, |_| Datum::String("C.UTF-8")),
+            ),
         ]);
     }
 }

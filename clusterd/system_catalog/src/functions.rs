@@ -371,8 +371,9 @@ impl CatalogFns for CatalogFunctions {
             RegKind::Dictionary => dictionary_named(name),
             RegKind::Collation => {
                 let wanted = unqualified(name).unwrap_or_else(|_| name.to_owned());
-                crate::collation::oid_of(&wanted)
-                    .or_else(|| self.text_object_named(TextObjectKind::Collation, name))
+                self.text_object_named(TextObjectKind::Collation, name)
+                    .filter(|_| !planner::types::collation::is_reserved(&wanted))
+                    .or_else(|| crate::collation::oid_of(&wanted))
                     .ok_or_else(|| {
                         SqlError::new(
                             SqlState::UNDEFINED_OBJECT,

@@ -203,6 +203,10 @@ fn columns(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             let default = column.default.filter(|_| identity.is_none());
             let default = default.map(|sql| ctx.shown_default(sql, &column.ty));
             let on = GlobalId(object.oid.into());
+            let collation =
+                catalog::collation::DeclaredCollation::of_column(ctx.catalog.rules.of(on), place);
+            let [collation_catalog, collation_schema, collation_name] =
+                super::collation::standard_names(ctx, collation.as_ref());
             let generation_text = column.generation.map(|sql| {
                 let shown = planner::statement::definition::shown::shown_expr(ctx.catalog, on, sql);
                 ctx.with_short_types(shown.unwrap_or_else(|| sql.to_owned()))
@@ -228,6 +232,9 @@ fn columns(ctx: &BuiltinCtx<'_>, table: &mut Table) {
                 ("numeric_precision_radix", count(measures.radix)),
                 ("numeric_scale", count(measures.scale)),
                 ("datetime_precision", count(measures.subsecond)),
+                collation_catalog,
+                collation_schema,
+                collation_name,
                 ("domain_catalog", text(domain.map(|_| ctx.database))),
                 ("domain_schema", text(domain_schema)),
                 (

@@ -39,6 +39,7 @@ pub mod size;
 mod sql_text;
 pub mod table;
 mod terraform;
+mod text_object;
 mod text_search;
 mod trigger;
 mod type_info;

@@ -369,7 +369,12 @@ pub(super) fn standard_domains(ctx: &BuiltinCtx<'_>, table: &mut Table) {
         );
         let default = domain.default.as_deref();
         let base_schema = ctx.schema_of_type(&domain.base);
+        let [collation_catalog, collation_schema, collation_name] =
+            super::collation::standard_names(ctx, ty.collation(0));
         table.add(&[
+            collation_catalog,
+            collation_schema,
+            collation_name,
             ("domain_catalog", Datum::String(ctx.database)),
             ("domain_schema", Datum::String(&schema.name)),
             ("domain_name", Datum::String(&ty.name)),

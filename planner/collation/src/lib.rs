@@ -109,6 +109,7 @@ mod tests {
             "",
             "en",
             "xx_XX",
+            "de_ci",
             "en_US.latin1",
             "qq-x-icu",
             "en-u-zz-top-x-icu",

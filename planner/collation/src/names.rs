@@ -63,7 +63,8 @@ fn of_libc(name: &str) -> Option<String> {
     let (locale, encoding) = name.split_once('.').unwrap_or((name, "utf8"));
     let (language, region) = locale.split_once('_')?;
     let is_utf8 = encoding.eq_ignore_ascii_case("utf8") || encoding.eq_ignore_ascii_case("utf-8");
-    (is_utf8 && region.len() == 2).then(|| format!("{language}-{region}-u-ka-shifted"))
+    (is_utf8 && region.len() == 2 && region.bytes().all(|byte| byte.is_ascii_uppercase()))
+        .then(|| format!("{language}-{region}-u-ka-shifted"))
 }
 
 /// The names that `pg_collation` lists although nothing uses them.

@@ -2,7 +2,7 @@
 //!
 //! A dataflow has no catalog, so a plan holds the mapping of a user's configuration in place of its OID. If the
 //! argument is a parameter or a setting, the plan chooses among the mappings of the database, and folding removes the
-//! choice before an index is looked for:
+//! choice once the value is known:
 //!
 //! ```text
 //! to_tsvector($1, body)   ->   if mapping($1) is null then to_tsvector($1, body) else to_tsvector(mapping($1), body)
@@ -12,6 +12,7 @@
 
 use crate::hir::HirScalar;
 use crate::session::SessionView;
+use crate::types::text_object::full_name;
 use catalog::text_objects::{TextObject, TextObjectKind, TokenMapping};
 use plan::scalar::func::configuration_named;
 use repr::{ArrayDim, Datum, GlobalId, RowArena, SqlError, SqlType};
@@ -39,77 +40,97 @@ pub(crate) fn packed(mapping: &TokenMapping) -> Vec<u8> {
     Configuration::pack(|kind| mapping.get(&kind.number()).map_or_default(Vec::as_slice))
 }
 
-/// The mapping in place of a constant that is a user's configuration. Any other argument stays as it is.
-pub(crate) fn constant(session: &SessionView<'_>, given: HirScalar) -> HirScalar {
-    let Some(Datum::Oid(oid)) = given.as_literal() else {
-        return given;
-    };
-    match session
-        .catalog
-        .text_objects
-        .get(GlobalId(oid.into()))
-        .and_then(|object| object.as_configuration())
-    {
-        Some(mapping) => HirScalar::literal(Datum::Bytes(&packed(mapping)), SqlType::Bytea),
-        None => given,
-    }
-}
-
 /// Gives a call the mapping of its configuration, if it has one that may be a user's.
-pub(super) fn with_mapping(session: &SessionView<'_>, call: HirScalar) -> HirScalar {
-    let HirScalar::Call { func, args, ty } = &call else {
-        return call;
-    };
-    let takes_one = ["to_tsvector", "to_tsquery", "ts_headline"]
-        .iter()
-        .any(|end| func.name().ends_with(end))
-        && func.name() != "array_to_tsvector";
-    if session.catalog.text_objects.is_empty() || !takes_one {
+pub(super) fn with_mapping(session: &SessionView<'_>, mut call: HirScalar) -> HirScalar {
+    if session.catalog.text_objects.is_empty() {
         return call;
     }
-    let with = |first: HirScalar| HirScalar::Call {
-        func: *func,
-        args: [&[first], &args[1..]].concat(),
-        ty: ty.clone(),
+    let takes_one = |name: &str| {
+        ["to_tsvector", "to_tsquery", "ts_headline"]
+            .iter()
+            .any(|end| name.ends_with(end))
+            && name != "array_to_tsvector"
     };
-    let given = match &args[0] {
-        literal @ HirScalar::Literal(..) => return with(constant(session, literal.clone())),
-        varying if varying.any(&mut |part| matches!(part, HirScalar::Column(_))) => return call,
-        HirScalar::Call { func, args, .. } if func.name() == "ts_configuration_in" => &args[0],
-        oid => oid,
+    let (func, args, ty) = match &mut call {
+        HirScalar::Call { func, args, ty } if takes_one(func.name()) => (*func, args, ty.clone()),
+        _ => return call,
     };
-    let Some(known) = known_mappings(session) else {
+    if let Some(Datum::Oid(oid)) = args[0].as_literal() {
+        if let Some(mapping) = session
+            .catalog
+            .text_objects
+            .get(GlobalId(oid.into()))
+            .and_then(|of| of.as_configuration())
+        {
+            args[0] = HirScalar::literal(Datum::Bytes(&packed(mapping)), SqlType::Bytea);
+        }
+        return call;
+    }
+    let Some(known) = of_users(session)
+        .filter(|_| !args[0].any(&mut |part| matches!(part, HirScalar::Column(_))))
+    else {
         return call;
     };
     let mapping = HirScalar::call(
         "ts_configuration_mapping",
-        vec![given.clone(), known],
+        vec![args[0].clone(), known],
         SqlType::Bytea,
     );
+    let args = [std::slice::from_ref(&mapping), &args[1..]].concat();
     HirScalar::If {
-        cond: Box::new(HirScalar::call(
-            "is_null",
-            vec![mapping.clone()],
-            SqlType::Bool,
-        )),
-        els: Box::new(with(mapping)),
+        cond: Box::new(HirScalar::call("is_null", vec![mapping], SqlType::Bool)),
+        els: Box::new(HirScalar::Call { func, args, ty }),
         then: Box::new(call),
     }
 }
 
+/// Lets the casts between text and `regconfig` in an expression know the configurations of users. A cast of constants
+/// stays as it is, because a stored plan would keep its result without depending on the configuration.
+pub(crate) fn add_names(session: &SessionView<'_>, expr: &mut HirScalar) {
+    if session
+        .catalog
+        .text_objects
+        .iter()
+        .all(|of| of.as_configuration().is_none())
+    {
+        return;
+    }
+    let varies = |arg: &HirScalar| {
+        arg.any(&mut |part| match part {
+            HirScalar::Literal(..) | HirScalar::If { .. } => false,
+            HirScalar::Call { func, .. } => !func.folds(),
+            _ => true,
+        })
+    };
+    if let HirScalar::Call { func, args, .. } = expr
+        && let [arg] = &args[..]
+        && (func.name() == "ts_configuration_out"
+            || func.name() == "ts_configuration_in" && varies(arg))
+    {
+        args.extend(of_users(session));
+    }
+    expr.children_mut()
+        .into_iter()
+        .for_each(|child| add_names(session, child));
+}
+
 /// A record of a name, an OID and a mapping for each name by which the session can reach a user's configuration.
-fn known_mappings(session: &SessionView<'_>) -> Option<HirScalar> {
+pub(crate) fn of_users(session: &SessionView<'_>) -> Option<HirScalar> {
     let (arena, mut records) = (RowArena::new(), vec![]);
-    for (schema, object) in session.catalog.text_objects_in(session.database) {
+    for (_, object) in session.catalog.text_objects_in(session.database) {
         let Some(mapping) = object.as_configuration().map(packed) else {
             continue;
         };
-        let is_visible = session
-            .user_configuration(&quote(&object.name))
-            .is_ok_and(|found| found == Some(object));
-        for name in [format!("{schema}.{}", object.name)]
+        // A stored text is planned without a search path, but the setting that it reads may have no schema.
+        let reaches = |name: &&String| {
+            session.search_path.is_empty()
+                || session
+                    .user_configuration(name)
+                    .is_ok_and(|found| found == Some(object))
+        };
+        for name in [quote(&object.name), full_name(session.catalog, object)]
             .iter()
-            .chain(is_visible.then_some(&object.name))
+            .filter(reaches)
         {
             let fields = [
                 Datum::String(name),

@@ -98,6 +98,7 @@ pub fn with_shape(coercer: &Coercer<'_>, value: Typed) -> Result<(Typed, HirScal
             _ => SqlType::Text,
         };
         expr = cast::apply(expr, &ty, &text)?;
+        super::configuration::add_names(coercer.session, &mut expr);
         ty = text;
     }
     let arena = RowArena::new();

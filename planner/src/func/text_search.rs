@@ -1,7 +1,7 @@
 //! The names of the functions of text search and of trigrams, and the arguments that settings give to them.
 
 use super::Signature;
-use super::configuration::with_mapping;
+use super::configuration::{add_names, with_mapping};
 use crate::hir::HirScalar;
 use crate::session::SessionView;
 use plan::scalar::Unmaterializable;
@@ -34,12 +34,14 @@ fn setting(name: &str, read: &str, ty: SqlType) -> HirScalar {
     HirScalar::call(read, vec![text], ty)
 }
 
-pub(crate) fn default_configuration() -> HirScalar {
-    setting(
+pub(crate) fn default_configuration(session: &SessionView<'_>) -> HirScalar {
+    let mut read = setting(
         "default_text_search_config",
         "ts_configuration_in",
         SqlType::RegConfig,
-    )
+    );
+    add_names(session, &mut read);
+    read
 }
 
 /// The threshold of an operator that tests for similarity. `kind` begins the name of its setting.
@@ -73,7 +75,7 @@ pub(super) fn complete(
         | "json_ts_headline"
             if signature.args[0] != SqlType::RegConfig =>
         {
-            args.insert(0, default_configuration());
+            args.insert(0, default_configuration(session));
         }
         "ts_match_vq" => {
             let readers = [
@@ -84,7 +86,11 @@ pub(super) fn complete(
                 if *given == SqlType::Text {
                     *arg = with_mapping(
                         session,
-                        HirScalar::call(read, vec![default_configuration(), arg.clone()], ty),
+                        HirScalar::call(
+                            read,
+                            vec![default_configuration(session), arg.clone()],
+                            ty,
+                        ),
                     );
                 }
             }

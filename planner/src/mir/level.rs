@@ -99,7 +99,7 @@ fn of_builtins(func: Func) -> Option<Func> {
     Func::by_name(match func.name() {
         "function_identity" => "pg_get_function_arguments",
         "function_privilege" => "has_privilege",
-        "ts_object_is_visible" => "no_such_object",
+        "ts_object_is_visible" | "pg_ts_config_is_visible" => "no_such_object",
         "function_definition" | "function_sql_body" | "function_default" => "no_such_object",
         _ => return None,
     })

@@ -525,9 +525,12 @@ fn cast(
         None => record::wanted(qcx, ctx, expr, &to, CastContext::Explicit)?,
     };
     let at = typed.position;
+    let collation = match &typed.collation {
+        explicit @ Collation::Explicit(_) => explicit.clone(),
+        _ => Collation::declared(qcx.session.catalog.collation_of_domain(declared.domain)),
+    };
     let expr = qcx.coercer().coerce(typed, &to, CastContext::Explicit)?;
     let expr = domain::declared_value(qcx, expr, &declared)?;
-    let collation = Collation::declared(qcx.session.catalog.collation_of_domain(declared.domain));
     Ok(Typed::new(expr, to).collated(collation).at(at))
 }
 

@@ -460,7 +460,18 @@ fn aggregate(
     } else {
         in_arguments(ctx, at, |inner| function_args(qcx, inner, args))?
     };
-    let (keys, filter) = clauses.plan(qcx, ctx, &args, is_collector(&name))?;
+    let (mut keys, filter) = clauses.plan(qcx, ctx, &args, is_collector(&name))?;
+    // DISTINCT sorts the values, as it does in PostgreSQL.
+    if distinct
+        && keys.is_empty()
+        && is_collector(&name)
+        && let Some(order) = qcx.collations().order_of(&args[0])?
+    {
+        keys.push((
+            order.key(qcx.coercer().concrete(args[0].clone())?),
+            crate::scope::ascending(0),
+        ));
+    }
     if super::expr::json::is_json_aggregate(&name) {
         return json_aggregate(qcx, &name, args, distinct, keys, filter, at);
     }

@@ -93,7 +93,10 @@ pub(super) fn set_operation(
             .merge(&column.collation, &other.collation)?;
     }
     scope.determined.clear();
-    scope.field_names.clear();
+    scope.field_names.retain_mut(|(column, names)| {
+        *names = names.common(&right_scope.names_of(*column));
+        names.are_known()
+    });
     let types: Vec<SqlType> = scope.columns.iter().map(|c| c.ty.ty.clone()).collect();
     if !all || op != SetOperator::Union {
         check_rows(&types, places.0)?;

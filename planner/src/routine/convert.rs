@@ -40,7 +40,8 @@ fn scalar(qcx: &QueryContext<'_>, value: Typed, to: &SqlType) -> Result<HirScala
         Some(needed) if needed <= CastContext::Assignment => CastContext::Assignment,
         Some(needed) if !is_via_text => needed,
         Some(_) | None => {
-            let read = cast::apply(text_form(qcx, value)?, &SqlType::Text, to)?;
+            let mut read = cast::apply(text_form(qcx, value)?, &SqlType::Text, to)?;
+            crate::func::configuration::add_names(qcx.session, &mut read);
             return cast::apply_typmod(read, &to.without_typmod(), to, CastContext::Assignment);
         }
     };

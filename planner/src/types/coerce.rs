@@ -154,8 +154,16 @@ impl Coercer<'_> {
         if let (SqlType::Record(types), SqlType::Composite(composite)) = (&ty, to) {
             return Ok(self.record(expr, types, composite, context, position)?);
         }
+        if let (Some(Datum::String(text)), SqlType::RegConfig) = (expr.as_literal(), to)
+            && let Some(object) = self.session.user_configuration(text)?
+        {
+            return Ok(self.user_configuration(object, position));
+        }
         let is_literal = matches!(expr, HirScalar::Literal(..));
-        let base = cast::apply(expr, &ty, to)?;
+        let mut base = cast::apply(expr, &ty, to)?;
+        if [&ty, to].contains(&&SqlType::RegConfig) {
+            crate::func::configuration::add_names(self.session, &mut base);
+        }
         let from = if ty.same_base(to) {
             ty
         } else {

@@ -75,6 +75,13 @@ pub fn is_by_bytes(name: &str) -> bool {
     matches!(name, "C" | "POSIX" | "ucs_basic" | "C.utf8")
 }
 
+/// Whether every PostgreSQL has a collation of this name in `pg_catalog`, which then hides one of a user.
+pub fn is_reserved(name: &str) -> bool {
+    name == DEFAULT
+        || is_by_bytes(name)
+        || name.ends_with("-x-icu") && collation::common_names().any(|known| known == name)
+}
+
 /// Whether values of the type, or its elements, have a collation.
 pub fn has_collation(ty: &SqlType) -> bool {
     match ty {
@@ -88,30 +95,32 @@ impl SessionView<'_> {
         Collations::new(self.catalog, self.database)
     }
 
-    /// The collation that a name means. Built-in ones come first.
+    /// The collation that a name means.
     ///
     /// # Errors
     /// If there is no such collation, or some nodes do not know it.
     pub(crate) fn collation(&self, name: &Name) -> Result<DeclaredCollation, SqlError> {
-        let built_in = match name.schema.as_deref() {
-            None | Some(crate::session::PG_CATALOG) => collation_named(self.catalog, &name.name),
-            Some(_) => Err(no_collation(&name.to_string())),
+        let is_qualified = name
+            .schema
+            .as_deref()
+            .is_some_and(|schema| schema != crate::session::PG_CATALOG);
+        if (is_qualified || !is_reserved(&name.name))
+            && let Some(object) = self.find_text_object(TextObjectKind::Collation, name)?
+            && let Some(order) = object.as_collation()
+        {
+            return Ok(DeclaredCollation {
+                order: order.to_owned(),
+                object: Some(object.id),
+            });
+        }
+        let order = if is_qualified {
+            Err(no_collation(&name.to_string()))
+        } else {
+            collation_named(self.catalog, &name.name)
         };
-        built_in
-            .map(|order| DeclaredCollation {
-                order,
-                object: None,
-            })
-            .or_else(|error| {
-                let object = self.find_text_object(TextObjectKind::Collation, name)?;
-                let order = object
-                    .and_then(|object| object.as_collation())
-                    .ok_or_else(|| error.at(name.position))?;
-                Ok(DeclaredCollation {
-                    order: order.to_owned(),
-                    object: object.map(|object| object.id),
-                })
-            })
+        Ok(DeclaredCollation::built_in(
+            &order.map_err(|error| error.at(name.position))?,
+        ))
     }
 
     /// The collation of a column, a domain or a field of this type: the one `given`, or else that of its domain.

@@ -62,7 +62,10 @@ impl FieldNames {
     /// The same fields with these collations.
     #[must_use]
     pub fn collated(mut self, collations: impl IntoIterator<Item = Collation>) -> FieldNames {
-        for (field, collation) in self.0.iter_mut().flat_map(Arc::make_mut).zip(collations) {
+        for (collation, field) in collations
+            .into_iter()
+            .zip(self.0.iter_mut().flat_map(Arc::make_mut))
+        {
             field.collation = collation;
         }
         self
@@ -81,6 +84,27 @@ impl FieldNames {
                 .as_ref()
                 .map(|fields| fields.iter().map(field).collect()),
         )
+    }
+
+    /// The fields of a value that may be either record. They are unknown unless both have the same names.
+    #[must_use]
+    pub fn common(&self, other: &FieldNames) -> FieldNames {
+        let (own, others) = (self.fields(), other.fields());
+        if !self.are_known()
+            || !other.are_known()
+            || !own
+                .iter()
+                .map(|of| &of.name)
+                .eq(others.iter().map(|of| &of.name))
+        {
+            return FieldNames::default();
+        }
+        let field = |(own, other): (&Field, &Field)| Field {
+            name: own.name.clone(),
+            names: own.names.common(&other.names),
+            collation: own.collation.or(&other.collation),
+        };
+        FieldNames(Some(own.iter().zip(others).map(field).collect()))
     }
 
     pub fn are_known(&self) -> bool {

@@ -14,10 +14,10 @@ const REMOVES_ACCENTS: u32 = 1 << 31;
 
 /// The dictionary of each kind of token.
 #[derive(Clone, Copy, Debug)]
-pub struct Configuration(Mapping);
+pub struct Configuration(TokenDictionaries);
 
 #[derive(Clone, Copy, Debug)]
-enum Mapping {
+enum TokenDictionaries {
     BuiltIn(BuiltInConfiguration),
     Packed([u32; TokenKind::COUNT]),
 }
@@ -89,7 +89,7 @@ impl BuiltInConfiguration {
 
 impl From<BuiltInConfiguration> for Configuration {
     fn from(built_in: BuiltInConfiguration) -> Configuration {
-        Configuration(Mapping::BuiltIn(built_in))
+        Configuration(TokenDictionaries::BuiltIn(built_in))
     }
 }
 
@@ -112,7 +112,7 @@ impl Configuration {
     /// `None` unless [`Configuration::pack`] has made the bytes.
     pub fn unpack(bytes: &[u8]) -> Option<Configuration> {
         let entries: [[u8; 4]; TokenKind::COUNT] = bytes.as_chunks().0.try_into().ok()?;
-        Some(Configuration(Mapping::Packed(
+        Some(Configuration(TokenDictionaries::Packed(
             entries.map(u32::from_le_bytes),
         )))
     }
@@ -120,8 +120,8 @@ impl Configuration {
     /// `None` if tokens of this kind are no words.
     pub fn dictionary(&self, kind: TokenKind) -> Option<Dictionary> {
         match &self.0 {
-            Mapping::BuiltIn(built_in) => built_in.dictionary(kind),
-            Mapping::Packed(entries) => {
+            TokenDictionaries::BuiltIn(built_in) => built_in.dictionary(kind),
+            TokenDictionaries::Packed(entries) => {
                 Dictionary::by_oid(entries[kind as usize] & !REMOVES_ACCENTS)
             }
         }
@@ -129,7 +129,7 @@ impl Configuration {
 
     /// Whether tokens of this kind pass through `unaccent` before their dictionary.
     pub fn removes_accents(&self, kind: TokenKind) -> bool {
-        matches!(&self.0, Mapping::Packed(entries) if entries[kind as usize] & REMOVES_ACCENTS != 0)
+        matches!(&self.0, TokenDictionaries::Packed(entries) if entries[kind as usize] & REMOVES_ACCENTS != 0)
     }
 
     /// Shows the tokens of a text, but for those that are too long for a lexeme. Returns the number of words.

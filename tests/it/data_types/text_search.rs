@@ -106,7 +106,7 @@ fn a_configuration_of_a_user_serves_indexes_views_and_copies_of_its_database() {
         );
         all(&sql, &["prepare find(regconfig) as select id from docs where to_tsvector($1, body) @@ to_tsquery($1, 'Élysée')"]).await;
         assert_eq!(column(&sql, "execute find('plain')").await, "0");
-        let query = "select id from docs where to_tsvector(body) @@ to_tsquery('Élysée')";
+        let query = "select id from docs where to_tsvector('plain', body) @@ to_tsquery('Élysée')";
         assert_eq!(column(&sql, query).await, "0");
         let (rows, plan) = rows_read(&sql, query).await;
         assert!(rows < 10, "{plan}");

@@ -31,7 +31,7 @@ impl CatalogFunctions {
     pub(super) fn is_text_object_visible(&self, kind: TextObjectKind, id: u32) -> Option<bool> {
         let name = &self.text_object(kind, id)?.name;
         let is_built_in = match kind {
-            TextObjectKind::Collation => crate::collation::oid_of(name).is_some(),
+            TextObjectKind::Collation => planner::types::collation::is_reserved(name),
             TextObjectKind::Configuration => {
                 plan::scalar::func::configuration_named(&quote(name)).is_ok()
             }

@@ -8,10 +8,10 @@ use repr::{SqlError, SqlType};
 
 /// The contributions of the operands so far of the expression that is being planned.
 #[derive(Default)]
-pub(crate) struct Inherited {
+pub(crate) struct OperandTraits {
     collations: Vec<Collation>,
-    /// The field types and names of the first operand that is a record, or an array of records.
-    record: Option<(Vec<SqlType>, FieldNames)>,
+    /// The field types and names of each operand that is a record, or an array of records.
+    records: Vec<(Vec<SqlType>, FieldNames)>,
 }
 
 /// Plans an expression, completes it from its operands, and notes it as an operand of the one around it.
@@ -19,7 +19,13 @@ pub(super) fn as_operand(
     qcx: &QueryContext<'_>,
     plan: impl FnOnce() -> Result<Typed, SqlError>,
 ) -> Result<Typed, SqlError> {
-    let (value, Inherited { collations, record }) = with_operands(qcx, plan);
+    let (
+        value,
+        OperandTraits {
+            collations,
+            records,
+        },
+    ) = with_operands(qcx, plan);
     let mut value = value?;
     if has_collation(&value.ty) {
         if value.collation == Collation::Default {
@@ -36,17 +42,26 @@ pub(super) fn as_operand(
             .collations
             .push(value.collation.clone());
     } else if let Some(fields) = record_fields(&value.ty) {
-        if let Some((_, names)) =
-            record.filter(|(types, _)| types == fields && !value.names.are_known())
-        {
-            value.names = names;
+        let alike = records
+            .into_iter()
+            .filter(|(types, _)| types == fields)
+            .map(|(_, names)| names);
+        let of_operands = alike
+            .reduce(|all, one| all.common(&one))
+            .unwrap_or_default();
+        if !value.names.are_known() {
+            value.names = of_operands;
+        } else {
+            // A function such as `json_populate_record` has the names of its operand, but not their collations.
+            let common = value.names.common(&of_operands);
+            value.names = value
+                .names
+                .collated(common.fields().iter().map(|field| field.collation.clone()));
         }
-        if value.names.are_known() {
-            qcx.inherited
-                .borrow_mut()
-                .record
-                .get_or_insert_with(|| (fields.to_vec(), value.names.clone()));
-        }
+        qcx.inherited
+            .borrow_mut()
+            .records
+            .push((fields.to_vec(), value.names.clone()));
     }
     Ok(value)
 }
@@ -56,7 +71,7 @@ pub(super) fn apart<T>(qcx: &QueryContext<'_>, plan: impl FnOnce() -> T) -> T {
     with_operands(qcx, plan).0
 }
 
-fn with_operands<T>(qcx: &QueryContext<'_>, plan: impl FnOnce() -> T) -> (T, Inherited) {
+fn with_operands<T>(qcx: &QueryContext<'_>, plan: impl FnOnce() -> T) -> (T, OperandTraits) {
     let outer = qcx.inherited.take();
     (plan(), qcx.inherited.replace(outer))
 }
@@ -64,7 +79,6 @@ fn with_operands<T>(qcx: &QueryContext<'_>, plan: impl FnOnce() -> T) -> (T, Inh
 fn record_fields(ty: &SqlType) -> Option<&[SqlType]> {
     match ty {
         SqlType::Array(element) => record_fields(element),
-        SqlType::Record(fields) => Some(fields),
-        _ => None,
+        other => other.fields(),
     }
 }

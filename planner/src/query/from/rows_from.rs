@@ -140,7 +140,18 @@ pub(super) fn function_item(
                 Args::Call(args) => call_args(qcx, &ctx, &call.name, args, call.at)?,
                 Args::Exprs(exprs) => expr::exprs(qcx, &ctx, exprs)?,
             };
-            collations.push(qcx.collations().of_all(&args)?.as_column());
+            match args.first().filter(|rows| {
+                rows.names.are_known()
+                    && (call.name == "unnest" || call.name.contains("_populate_"))
+            }) {
+                Some(rows) => collations.extend(
+                    rows.names
+                        .fields()
+                        .iter()
+                        .map(|field| field.collation.clone()),
+                ),
+                None => collations.push(qcx.collations().of_all(&args)?.as_column()),
+            }
             populated = populate::populated(qcx, &call.name, &args)?;
             if populated.is_some() && calls.len() > 1 {
                 let what = format!("{}() of rows with domains in ROWS FROM", call.name);
@@ -178,8 +189,8 @@ pub(super) fn function_item(
             schema: None,
             name: relation.clone(),
         });
-        // A function of one column passes on the collation of its arguments.
-        if columns.len() != calls.len() + usize::from(with_ordinality) {
+        // A function of one column passes on the collation of its arguments, and one of rows those of their fields.
+        if columns.len() != collations.len() + usize::from(with_ordinality) {
             collations.clear();
         }
         let mut collations = collations.into_iter();

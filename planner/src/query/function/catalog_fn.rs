@@ -246,7 +246,7 @@ pub(crate) fn call_function(
             Err(crate::mir::level::not_yet("function show_limit").at(at))
         }
         "get_current_ts_config" if args.is_empty() => Ok(Typed::new(
-            func::text_search::default_configuration(),
+            func::text_search::default_configuration(qcx.session),
             SqlType::RegConfig,
         )
         .at(at)),

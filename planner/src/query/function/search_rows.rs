@@ -34,7 +34,10 @@ pub(super) fn call(
     if rows == SearchRows::Analysis && args.len() == 1 {
         args.insert(
             0,
-            Typed::new(func::text_search::default_configuration(), RegConfig),
+            Typed::new(
+                func::text_search::default_configuration(qcx.session),
+                RegConfig,
+            ),
         );
     }
     let parser = if is_string(&args[0].ty) { Text } else { Oid };
@@ -85,7 +88,7 @@ pub(super) fn call(
         .map(coerce)
         .collect::<Result<Vec<_>, _>>()?;
     if rows == SearchRows::Analysis {
-        args[0] = func::configuration::constant(qcx.session, args[0].clone());
+        args.extend(func::configuration::of_users(qcx.session));
     }
     Ok(TableCall {
         func: TableFunc::Search(rows),

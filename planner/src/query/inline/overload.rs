@@ -163,10 +163,14 @@ pub(super) fn resolve(
     let function = Arc::clone(found.function);
     let declared = chosen.signature.args.iter().zip(&types);
     let mut polymorphic = declared.filter(|(declared, _)| is_polymorphic(declared));
-    if function.input_types().any(TypeRef::is_polymorphic)
-        && !takes_any_range(&function)
-        && polymorphic.all(|(_, ty)| *ty == SqlType::Unknown)
-    {
+    let is_undetermined = if takes_any_range(&function) {
+        let mut parameters = function.called_with().enumerate();
+        !parameters.any(|(at, of)| of.ty.is_any_range() && found.places.contains(&at))
+    } else {
+        function.input_types().any(TypeRef::is_polymorphic)
+            && polymorphic.all(|(_, ty)| *ty == SqlType::Unknown)
+    };
+    if is_undetermined {
         let message = "could not determine polymorphic type because input has type unknown";
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(at));
     }

@@ -1,7 +1,7 @@
 //! CREATE, ALTER and DROP of collations and text search configurations.
 
 mod definition;
-pub(super) mod usage;
+pub(crate) mod usage;
 
 use super::alter::owner::owner_named;
 use super::temporary::check_permanent;

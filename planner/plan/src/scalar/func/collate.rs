@@ -1,6 +1,6 @@
 //! The functions by which plans order text in a collation.
 //!
-//! Their arguments are a value, its locale, and whether its trailing spaces are padding. For a record, or an array of
+//! Each takes a value, its locale, and whether its trailing spaces are padding. For a record, or an array of
 //! records, the last two are records with a field for each of its fields. A field without a locale sorts as it is.
 
 use super::json_strings::map_strings;

@@ -302,8 +302,7 @@ fn users_of_types_in(
     let rules = catalog.rules.iter().flat_map(|(_, rules)| rules);
     let types = catalog.types.iter().flat_map(|ty| texts_of_type(ty));
     if rules.filter_map(text_of_rule).chain(types).any(has_it) {
-        let what =
-            "RENAME of a schema while a constraint or a domain names a type or function in it";
+        let what = "RENAME of a schema while a constraint or a domain names an object in it";
         return Err(unsupported_feature(what));
     }
     let items = catalog.items.values();

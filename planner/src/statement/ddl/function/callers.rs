@@ -188,7 +188,7 @@ pub fn callers(catalog: &Catalog, affected: &Affected) -> Callers {
 }
 
 /// The texts of an item and of its rules.
-pub(super) fn texts<'a>(catalog: &'a Catalog, item: &'a Item) -> Vec<(Caller, &'a str)> {
+pub(crate) fn texts<'a>(catalog: &'a Catalog, item: &'a Item) -> Vec<(Caller, &'a str)> {
     let own = |caller| {
         texts_of(item)
             .into_iter()

@@ -3,8 +3,8 @@
 //! Columns and types refer to a collation by its id. Stored texts have the full name, after COLLATE or as a constant.
 
 use crate::statement::ddl::function::Affected;
-use crate::statement::ddl::function::callers::{callers, object_name};
-use crate::statement::ddl::types::usage::{has_name, text_of_rule, texts_of, texts_of_type};
+use crate::statement::ddl::function::callers::{self, Caller, object_name, texts};
+use crate::statement::ddl::types::usage::{has_name, texts_of_type};
 use crate::statement::ddl::{policy, trigger};
 use crate::statement::rights::name_of;
 use crate::types::text_object::full_name;
@@ -16,32 +16,57 @@ use repr::{GlobalId, SqlError, SqlState};
 use std::collections::BTreeSet;
 use syntax::parse::token_places;
 
-/// The relations, indexes, types and functions that use an object, or of which a part does.
-fn users(catalog: &Catalog, object: &TextObject) -> BTreeSet<GlobalId> {
-    let written = match object.kind() {
-        TextObjectKind::Collation => full_name(catalog, object),
-        TextObjectKind::Configuration => quote_literal(&full_name(catalog, object)),
-    };
-    let names_it = |text: &str| {
-        has_name(text, &written)
-            && (object.as_collation().is_none() || follows_collate(text, &written))
+/// An object that uses a collation or a configuration, or of which a part does.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct User {
+    id: GlobalId,
+    /// The user is a table, and the part one of its UNIQUE indexes.
+    is_key: bool,
+}
+
+impl From<GlobalId> for User {
+    fn from(id: GlobalId) -> User {
+        User { id, is_key: false }
+    }
+}
+
+impl From<Caller> for User {
+    fn from(caller: Caller) -> User {
+        User {
+            id: caller.object(),
+            is_key: matches!(caller, Caller::Key { .. }),
+        }
+    }
+}
+
+fn users(catalog: &Catalog, object: &TextObject) -> BTreeSet<User> {
+    let name = full_name(catalog, object);
+    let names_it = |text: &str| match object.kind() {
+        TextObjectKind::Collation => has_name(text, &name) && follows_collate(text, &name),
+        TextObjectKind::Configuration => has_name(text, &quote_literal(&name)),
     };
     // Another database may have an object with the same full name.
     let database = |schema| catalog.schemas.get(&schema).map(|schema| schema.database);
     let is_near = |schema| database(schema) == database(object.schema);
-    let mut users = BTreeSet::new();
+    let (mut callers, mut ids) = (vec![], vec![]);
     for item in catalog.items.values().filter(|item| is_near(item.schema)) {
-        users.extend(texts_of(item).into_iter().any(names_it).then_some(item.id));
-        for rule in catalog.rules.of(item.id) {
-            if rule.user_collation() == Some(object.id) || text_of_rule(rule).is_some_and(names_it)
-            {
-                users.insert(
-                    rule.index()
-                        .filter(|id| catalog.item(*id).is_some())
-                        .unwrap_or(item.id),
-                );
-            }
-        }
+        callers.extend(
+            texts(catalog, item)
+                .into_iter()
+                .filter(|(_, text)| names_it(text))
+                .map(|(caller, _)| caller),
+        );
+        let is_declared = catalog
+            .rules
+            .of(item.id)
+            .iter()
+            .any(|rule| rule.user_collation() == Some(object.id));
+        let is_argument = catalog.triggers_of(item.id).iter().any(|trigger| {
+            object.as_configuration().is_some()
+                && trigger.builtin().is_some()
+                && trigger.arguments.get(1) == Some(&name)
+        });
+        ids.extend((is_declared || is_argument).then_some(item.id));
     }
     for ty in catalog.types.iter().filter(|ty| is_near(ty.schema)) {
         let is_declared = ty
@@ -49,20 +74,33 @@ fn users(catalog: &Catalog, object: &TextObject) -> BTreeSet<GlobalId> {
             .iter()
             .flatten()
             .any(|of| of.object == Some(object.id));
-        users.extend((is_declared || texts_of_type(ty).into_iter().any(names_it)).then_some(ty.id));
+        ids.extend((is_declared || texts_of_type(ty).into_iter().any(names_it)).then_some(ty.id));
     }
-    let callers = callers(catalog, &Affected::by(catalog, [object.id])).into_iter();
-    users.extend(
-        callers
+    let through_functions =
+        callers::callers(catalog, &Affected::by(catalog, [object.id])).into_iter();
+    callers.extend(
+        through_functions
             .filter(|(_, of)| of.objects.contains(&object.id))
-            .map(|(caller, _)| caller.object()),
+            .map(|(caller, _)| caller),
     );
     let alone = BTreeSet::from([object.id]);
     let policies = policy::dependencies::using_objects(catalog, &alone).into_iter();
-    users.extend(policies.filter_map(|(id, _)| Some(catalog.policy(id)?.0)));
+    ids.extend(policies.filter_map(|(id, _)| Some(catalog.policy(id)?.0)));
     let triggers = trigger::dependencies::using_objects(catalog, &alone).into_iter();
-    users.extend(triggers.filter_map(|(id, _)| Some(catalog.trigger(id)?.0)));
-    users
+    ids.extend(triggers.filter_map(|(id, _)| Some(catalog.trigger(id)?.0)));
+    callers
+        .into_iter()
+        .map(User::from)
+        .chain(ids.into_iter().map(User::from))
+        .collect()
+}
+
+/// The relations, indexes, types and functions that use an object.
+pub fn text_object_users(catalog: &Catalog, object: &TextObject) -> BTreeSet<GlobalId> {
+    users(catalog, object)
+        .into_iter()
+        .map(|user| user.id)
+        .collect()
 }
 
 /// Whether a name stands after COLLATE. Elsewhere it is that of a relation or a type.
@@ -120,7 +158,7 @@ pub(crate) fn check_unused(
     ids.iter()
         .filter_map(|id| catalog.text_objects.get(*id))
         .try_for_each(|object| {
-            let users = users(catalog, object)
+            let users = text_object_users(catalog, object)
                 .into_iter()
                 .filter(|id| !dropped.contains(id));
             check_none(catalog, object, users, |what| {
@@ -138,30 +176,44 @@ pub(crate) fn check_unused(
 }
 
 pub(super) fn check_may_rename(catalog: &Catalog, object: &TextObject) -> Result<()> {
-    check_none(catalog, object, users(catalog, object), |what| {
-        SqlError::unsupported(
-            &format!("a new name for {what} while it is in use"),
-            "Create a copy with the new name.",
-        )
-    })
+    check_none(
+        catalog,
+        object,
+        text_object_users(catalog, object),
+        |what| {
+            SqlError::unsupported(
+                &format!("a new name for {what} while it is in use"),
+                "Create a copy with the new name.",
+            )
+        },
+    )
 }
 
 /// Indexes and materialized views would keep the lexemes of the old definition.
 pub(super) fn check_may_redefine(catalog: &Catalog, object: &TextObject) -> Result<()> {
-    let mut users = users(catalog, object);
-    // A table uses it in defaults, checks and generated columns, which apply only to later writes.
-    users.retain(|id| {
+    let (keys, others): (Vec<_>, Vec<_>) = users(catalog, object)
+        .into_iter()
+        .partition(|user| user.is_key);
+    // The defaults, checks, generated columns and triggers of a table apply only to later writes.
+    let is_read = |id: &GlobalId| {
         catalog
             .item(*id)
             .is_some_and(|item| !matches!(item.kind, ItemKind::Table(_)))
-    });
-    let maintained = catalog
-        .with_dependents(users)
-        .into_iter()
-        .filter(|item| item.plan().is_some());
-    check_none(catalog, object, maintained.map(|item| item.id), |what| {
-        let message = format!("cannot alter {what} because other objects depend on it");
-        SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-            .with_hint("Drop them first, and create them again afterwards.")
-    })
+    };
+    let readers =
+        catalog.with_dependents(others.iter().map(|user| user.id).filter(is_read).collect());
+    let maintained = readers
+        .iter()
+        .filter(|item| item.plan().is_some())
+        .map(|item| item.id);
+    check_none(
+        catalog,
+        object,
+        maintained.chain(keys.iter().map(|key| key.id)),
+        |what| {
+            let message = format!("cannot alter {what} because other objects depend on it");
+            SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_hint("Drop them first, and create them again afterwards.")
+        },
+    )
 }

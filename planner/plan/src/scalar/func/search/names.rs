@@ -1,7 +1,7 @@
 //! The names of configurations and dictionaries. The built-in ones need no catalog.
 
 use super::{FuncDef, fallible, strict};
-use crate::scalar::catalog_fns::{RegKind, number};
+use crate::scalar::catalog_fns::number;
 use repr::{Datum, SqlError, SqlState};
 use text_search::{BuiltInConfiguration, Dictionary, UNACCENT, unaccent};
 
@@ -20,43 +20,39 @@ const MISSING: [&str; 10] = [
 ];
 
 pub(super) static TABLE: &[FuncDef] = &[
-    fallible("ts_configuration_in", |ctx, _, a, _| {
+    // These three take the configurations of users as a further argument, if the database has any.
+    fallible("ts_configuration_in", |_, _, a, _| {
         let name = a[0].unwrap_str();
-        let named = || match (configuration_named(name), &ctx.catalog) {
-            (Err(_), Some(catalog)) => catalog.lookup(RegKind::Configuration, name),
-            (built_in, _) => built_in.map(BuiltInConfiguration::oid),
+        let of_user = || {
+            let wanted = unqualified(name);
+            UserConfiguration::all(a.get(1))
+                .find(|of| unqualified(of.name) == wanted)
+                .map(|of| of.oid)
+        };
+        let named = || {
+            configuration_named(name)
+                .map(BuiltInConfiguration::oid)
+                .or_else(|error| of_user().ok_or(error))
         };
         Ok(Datum::Oid(number(name)?.map_or_else(named, Ok)?))
     }),
-    // Finds a name or an OID among records of a name, an OID and a packed mapping. NULL if it is not there.
     strict("ts_configuration_mapping", |_, _, a, _| {
-        let name = if let Datum::String(name) = a[0] {
-            Some(unqualified(name))
-        } else {
-            None
-        };
-        let mut known = a[1]
-            .unwrap_array()
-            .iter()
-            .map(|entry| Vec::from_iter(entry.unwrap_record().iter()));
-        let found =
-            known.find(|entry| entry[1] == a[0] || name.as_deref() == Some(entry[0].unwrap_str()));
-        Ok(found.map_or(Datum::Null, |entry| entry[2]))
+        UserConfiguration::by_oid(a[0], a.get(1)).map_or(Ok(Datum::Null), |of| Ok(of.mapping))
     })
     .nullable(),
+    strict("ts_configuration_out", |_, _, a, arena| {
+        let built_in =
+            BuiltInConfiguration::by_oid(a[0].unwrap_oid()).map(BuiltInConfiguration::name);
+        let name = built_in.or_else(|| Some(UserConfiguration::by_oid(a[0], a.get(1))?.name));
+        Ok(Datum::String(
+            name.unwrap_or_else(|| arena.push_string(unknown(a[0]))),
+        ))
+    }),
     fallible("ts_dictionary_in", |_, _, a, _| {
         let name = a[0].unwrap_str();
         Ok(Datum::Oid(
             number(name)?.map_or_else(|| dictionary_named(name), Ok)?,
         ))
-    }),
-    strict("ts_configuration_out", |ctx, _, a, arena| {
-        let oid = a[0].unwrap_oid();
-        let of_user = || ctx.catalog.as_ref()?.display(RegKind::Configuration, oid);
-        Ok(Datum::String(match BuiltInConfiguration::by_oid(oid) {
-            Some(built_in) => built_in.name(),
-            None => arena.push_string(of_user().unwrap_or_else(|| unknown(a[0]))),
-        }))
     }),
     strict("ts_dictionary_out", |_, _, a, arena| {
         if a[0].unwrap_oid() == UNACCENT.0 {
@@ -86,6 +82,33 @@ pub(super) static TABLE: &[FuncDef] = &[
         ))
     }),
 ];
+
+/// A user's configuration under one of its names. A plan has an array of such records, with the shortest names first.
+pub(super) struct UserConfiguration<'a> {
+    name: &'a str,
+    oid: u32,
+    pub mapping: Datum<'a>,
+}
+
+impl<'a> UserConfiguration<'a> {
+    fn all(known: Option<&Datum<'a>>) -> impl Iterator<Item = UserConfiguration<'a>> {
+        known
+            .into_iter()
+            .flat_map(|known| known.unwrap_array().iter())
+            .filter_map(|record| {
+                let mut fields = record.unwrap_record().iter();
+                Some(UserConfiguration {
+                    name: fields.next()?.unwrap_str(),
+                    oid: fields.next()?.unwrap_oid(),
+                    mapping: fields.next()?,
+                })
+            })
+    }
+
+    pub fn by_oid(oid: Datum<'_>, known: Option<&Datum<'a>>) -> Option<UserConfiguration<'a>> {
+        UserConfiguration::all(known).find(|of| Datum::Oid(of.oid) == oid)
+    }
+}
 
 fn unknown(oid: Datum<'_>) -> String {
     match oid.unwrap_oid() {

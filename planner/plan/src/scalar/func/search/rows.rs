@@ -1,6 +1,6 @@
 //! The functions of text search that return rows.
 
-use super::names::{missing, unqualified};
+use super::names::{UserConfiguration, missing, unqualified};
 use super::{array_of, configuration};
 use crate::effort::hold_row;
 use repr::{Datum, Row, RowArena, SqlError};
@@ -82,7 +82,8 @@ impl SearchRows {
                 }
             }
             SearchRows::Analysis => {
-                let configuration = configuration(args[0])?;
+                let of_user = UserConfiguration::by_oid(args[0], args.get(2));
+                let configuration = configuration(of_user.map_or(args[0], |of| of.mapping))?;
                 for token in Tokens::new(args[1].unwrap_str()) {
                     let (kind, text) = token.map(|token| (token.kind, token.text))?;
                     let dictionary = configuration.dictionary(kind);
