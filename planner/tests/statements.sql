@@ -47,3 +47,12 @@ create constraint trigger t after insert or update of a, b on s.t deferrable ini
 create trigger t after delete on t referencing old table as gone for each statement execute procedure f()
 grant select (a, b), update (c) on t to r with grant option
 create database d with template = t owner r
+create collation if not exists s.c (provider = icu, locale = 'de-u-co-phonebk', deterministic = true)
+create collation c from "en-x-icu"; alter collation c rename to d; drop collation if exists d, s.c cascade
+create text search configuration s.c (copy = pg_catalog.english)
+alter text search configuration c alter mapping for word, hword with unaccent, english_stem
+alter text search configuration c alter mapping replace english_stem with simple
+alter text search configuration c drop mapping if exists for email, url; drop text search configuration c
+create type p as (a text collate "en_US", b int4range)
+create table b (r int, d tstzrange, n text collate "sv-x-icu", exclude using gist (r with =, d with &&) where (r > 0))
+select a collate "C" < b, to_tsvector('english', a) @@ 'a <2> (b:*A | !c)', '{[1,2),(3,)}'::int4multirange from t

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proptest::collection::vec;
+use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
@@ -102,8 +102,10 @@ proptest! {
         keys.iter().for_each(|key| path.find(&*store, &runs[0], key, &mut |entry| through_path += entry.diff).unwrap());
         assert_eq!(through_path, inputs[0].iter().map(|(_, diff)| diff).sum::<i64>());
         let mut skipping = Merge::new(&store, &runs, &[], Scan::at(4));
-        let content = BTreeMap::from_iter(model(&all, &Scan::at(4)).into_iter().map(|((key, value, _), diff)| ((key, value), diff)));
-        for pair in BTreeSet::from_iter(all.iter().step_by(7).flat_map(|((key, value, _), _)| [(key.clone(), value.clone()), (key.clone(), vec![9])])) {
+        let content = model(&all, &Scan::at(4)).into_iter();
+        let content = BTreeMap::from_iter(content.map(|((key, value, _), diff)| ((key, value), diff)));
+        let some = all.iter().step_by(7).map(|((key, value, _), _)| (key.clone(), value.clone()));
+        for pair in BTreeSet::from_iter(some.flat_map(|pair| [(pair.0.clone(), vec![9]), pair])) {
             assert_eq!(skipping.count_of((&pair.0, &pair.1)).unwrap(), content.get(&pair).copied().unwrap_or(0));
         }
         let splits = split_keys(&*store, runs.iter(), 5).unwrap();
@@ -120,7 +122,10 @@ proptest! {
 
     #[test]
     fn postings_have_an_entry_for_each_key_of_a_value(
-        mut values in vec((vec(0u8..3, 0..4), proptest::collection::btree_set(0u32..12, 0..6), 0u64..3, prop_oneof![Just(-1i64), Just(1)]), 0..300),
+        mut values in vec(
+            (vec(0u8..3, 0..4), btree_set(0u32..12, 0..6), 0u64..3, prop_oneof![Just(-1i64), Just(1)]),
+            0..300,
+        ),
         (are_sorted, buffer_bytes) in (any::<bool>(), prop_oneof![Just(2000), Just(1 << 20)]),
     ) {
         if are_sorted {

@@ -9,7 +9,8 @@ pub enum TextObjectStatement {
         kind: TextObjectKind,
         name: ObjectName,
         if_not_exists: bool,
-        /// Each has a name in lower case, and a value with the parts of a qualified name. `FROM name` is an option, too.
+        /// Each has a name in lower case, and a value with the parts of a qualified name. `FROM name` is an
+        /// option, too.
         options: Vec<(String, Vec<String>)>,
     },
     Alter {

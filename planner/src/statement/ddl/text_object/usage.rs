@@ -18,28 +18,28 @@ use syntax::parse::token_places;
 
 /// An object that uses a collation or a configuration, or of which a part does.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct User {
+struct Dependent {
     id: GlobalId,
-    /// The user is a table, and the part one of its UNIQUE indexes.
+    /// The object is a table, and the part one of its UNIQUE indexes.
     is_key: bool,
 }
 
-impl From<GlobalId> for User {
-    fn from(id: GlobalId) -> User {
-        User { id, is_key: false }
+impl From<GlobalId> for Dependent {
+    fn from(id: GlobalId) -> Dependent {
+        Dependent { id, is_key: false }
     }
 }
 
-impl From<Caller> for User {
-    fn from(caller: Caller) -> User {
-        User {
+impl From<Caller> for Dependent {
+    fn from(caller: Caller) -> Dependent {
+        Dependent {
             id: caller.object(),
             is_key: matches!(caller, Caller::Key { .. }),
         }
     }
 }
 
-fn users(catalog: &Catalog, object: &TextObject) -> BTreeSet<User> {
+fn dependents(catalog: &Catalog, object: &TextObject) -> BTreeSet<Dependent> {
     let name = full_name(catalog, object);
     let names_it = |text: &str| match object.kind() {
         TextObjectKind::Collation => has_name(text, &name) && follows_collate(text, &name),
@@ -90,16 +90,16 @@ fn users(catalog: &Catalog, object: &TextObject) -> BTreeSet<User> {
     ids.extend(triggers.filter_map(|(id, _)| Some(catalog.trigger(id)?.0)));
     callers
         .into_iter()
-        .map(User::from)
-        .chain(ids.into_iter().map(User::from))
+        .map(Dependent::from)
+        .chain(ids.into_iter().map(Dependent::from))
         .collect()
 }
 
 /// The relations, indexes, types and functions that use an object.
 pub fn text_object_users(catalog: &Catalog, object: &TextObject) -> BTreeSet<GlobalId> {
-    users(catalog, object)
+    dependents(catalog, object)
         .into_iter()
-        .map(|user| user.id)
+        .map(|dependent| dependent.id)
         .collect()
 }
 
@@ -191,17 +191,22 @@ pub(super) fn check_may_rename(catalog: &Catalog, object: &TextObject) -> Result
 
 /// Indexes and materialized views would keep the lexemes of the old definition.
 pub(super) fn check_may_redefine(catalog: &Catalog, object: &TextObject) -> Result<()> {
-    let (keys, others): (Vec<_>, Vec<_>) = users(catalog, object)
+    let (keys, others): (Vec<_>, Vec<_>) = dependents(catalog, object)
         .into_iter()
-        .partition(|user| user.is_key);
+        .partition(|dependent| dependent.is_key);
     // The defaults, checks, generated columns and triggers of a table apply only to later writes.
     let is_read = |id: &GlobalId| {
         catalog
             .item(*id)
             .is_some_and(|item| !matches!(item.kind, ItemKind::Table(_)))
     };
-    let readers =
-        catalog.with_dependents(others.iter().map(|user| user.id).filter(is_read).collect());
+    let readers = catalog.with_dependents(
+        others
+            .iter()
+            .map(|dependent| dependent.id)
+            .filter(is_read)
+            .collect(),
+    );
     let maintained = readers
         .iter()
         .filter(|item| item.plan().is_some())
