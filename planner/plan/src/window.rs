@@ -13,11 +13,13 @@ mod frame;
 mod non_null;
 mod prefix;
 mod run;
+mod sliding;
 
 pub(crate) use accumulate::aggregate;
 pub use frame::{comparable, offset};
 pub use prefix::Prefix;
 pub use run::{Evaluation, Partition, Spec};
+pub use sliding::FrameSums;
 
 use crate::agg::AggregateFunc;
 use crate::mir::ColumnOrder;

@@ -17,7 +17,8 @@
 //! What is computed of a partition is one of these:
 //!
 //! * A slice around each changed row (`slice.rs`), if the functions read a limited distance
-//!   (`extent.rs`) and at most a summary of the rows before that.
+//!   (`extent.rs`) and at most a summary of the rows before that. Aggregates over RANGE frames read
+//!   only the rows by which their frames differ (`sliding.rs`).
 //! * Its first rows, if the consumer keeps only those up to some rank (`rank_limit.rs`).
 //! * Nothing, if all functions aggregate the whole partition and stay as they are (`totals.rs`).
 //! * All rows: for other functions, at the first load, when a large share of the rows has changed,
@@ -34,6 +35,7 @@ mod order;
 mod partition;
 mod rank_limit;
 mod slice;
+mod sliding;
 #[cfg(test)]
 mod tests;
 mod totals;
@@ -132,6 +134,8 @@ struct Shape {
     order: Rc<[ColumnOrder]>,
     extent: Extent,
     strategy: Strategy,
+    /// The numbers of the functions that a slice takes from the partition's frames.
+    sliding: Vec<usize>,
     checkpoint_rows: usize,
     rows_per_change_min: usize,
     negative_counter: NegativeCounter,
@@ -161,7 +165,7 @@ impl Phase {
     fn heap_bytes(&self) -> usize {
         match self {
             Phase::Listing(listing) => listing.heap_bytes(),
-            Phase::Computing(work) => work.slice.heap_bytes,
+            Phase::Computing(work) => work.heap_bytes(),
             Phase::Searching(_) | Phase::Retracting(..) | Phase::Done(_) => 0,
         }
     }
@@ -192,7 +196,7 @@ fn spec(plan: &WindowPlan) -> Spec<'_> {
 
 impl Windows {
     fn new(plan: &WindowPlan, above: Option<&Mfp>, negative_counter: NegativeCounter) -> Windows {
-        let extent = Extent::new(plan);
+        let mut extent = Extent::new(plan);
         let strategy = if let Some(limit) = above.and_then(|mfp| RankLimit::new(plan, mfp)) {
             Strategy::Head(limit)
         } else if totals::applies(plan) {
@@ -201,12 +205,19 @@ impl Windows {
             let prefix = Prefix::new(spec(plan)).filter(|_| extent.is_limited());
             prefix.map_or(Strategy::All, Strategy::Slices)
         };
+        let mut sliding = vec![];
+        if matches!(strategy, Strategy::Slices(_)) {
+            let numbers = 0..plan.functions.len();
+            sliding.extend(numbers.filter(|n| sliding::applies(&plan.functions[*n])));
+            extent.omit_context(plan, &sliding);
+        }
         Windows {
             shape: Shape {
                 plan: plan.clone(),
                 order: plan.order_key.clone().into(),
                 extent,
                 strategy,
+                sliding,
                 checkpoint_rows: CHECKPOINT_ROWS,
                 rows_per_change_min: ROWS_PER_CHANGE_MIN,
                 negative_counter,
@@ -275,18 +286,16 @@ impl Windows {
             Phase::Listing(listing) => match listing.run(shape, state, steps) {
                 Ok(false) => return None,
                 Ok(true) if listing.is_usable() => {
-                    Phase::Computing(Computation::new(listing.finish(shape)))
+                    Phase::Computing(Computation::new(shape, listing.finish(shape)))
                 }
                 Ok(true) => self.all_rows(state),
                 Err(error) => self.failed(state, listing.coverage(), error),
             },
-            Phase::Computing(work) => {
-                match work.run(shape, &mut state.rows, packer, time, out, steps) {
-                    Ok(false) => return None,
-                    Ok(true) => self.computed(state, work),
-                    Err(error) => self.failed(state, work.slice.coverage, error),
-                }
-            }
+            Phase::Computing(work) => match work.run(shape, state, packer, time, out, steps) {
+                Ok(false) => return None,
+                Ok(true) => self.computed(state, work),
+                Err(error) => self.failed(state, work.slice.coverage, error),
+            },
             Phase::Retracting(rest, error) => {
                 if !values::retract(shape, &mut state.rows, rest, packer, time, out, steps) {
                     return None;
@@ -342,7 +351,9 @@ impl GroupLogic for Windows {
         let row = row.to_row();
         let may_fail =
             matches!(&self.shape.strategy, Strategy::Head(limit) if limit.may_overflow(&row));
-        state.update(self.shape.ordered(row), diff, may_fail);
+        let row = self.shape.ordered(row);
+        state.frames.update(&self.shape, &row, diff);
+        state.update(row, diff, may_fail);
         let changes_max = state.rows.len() / self.shape.rows_per_change_min;
         if let Some(changed) = state.changed.take_if(|rows| rows.len() > changes_max) {
             free(changed);

@@ -97,7 +97,7 @@ impl FrameState {
     /// Approximate bytes that a state made by [`FrameState::push`] has allocated.
     pub fn heap_bytes(&self) -> usize {
         match self {
-            FrameState::Sums(sums) => sums.heap_bytes(),
+            FrameState::Sums(sums) | FrameState::Floats(Floats(sums)) => sums.heap_bytes(),
             _ => 0,
         }
     }
@@ -286,12 +286,12 @@ impl Floats {
         Floats(Accumulator::new(&Floats::SUM).expect("it is accumulable"))
     }
 
-    fn change(&mut self, value: Datum<'_>, times: i64) {
+    pub fn change(&mut self, value: Datum<'_>, times: i64) {
         self.0.add(&Floats::SUM, value, times);
     }
 
     /// Stored plans rely on the details: a float4 is rounded from the float8, and zero has no sign.
-    fn value(&self, func: &AggregateFunc) -> Result<Datum<'static>, SqlError> {
+    pub fn value(&self, func: &AggregateFunc) -> Result<Datum<'static>, SqlError> {
         let sum = match self.0.value(&Floats::SUM, &RowArena::new())? {
             Datum::Float64(0.0) => 0.0,
             Datum::Float64(sum) => sum,

@@ -169,6 +169,22 @@ impl Evaluation {
         steps: &mut usize,
         out: &mut RowPacker,
     ) -> Result<bool, SqlError> {
+        self.next_with(spec, rows, &[], steps, out)
+    }
+
+    /// As [`Evaluation::next`], where the values of some functions are `known`, by their numbers. These must
+    /// be the same functions at each position.
+    ///
+    /// # Errors
+    /// Of the whole partition.
+    pub fn next_with(
+        &mut self,
+        spec: Spec<'_>,
+        rows: &dyn Partition,
+        known: &[Option<Datum<'_>>],
+        steps: &mut usize,
+        out: &mut RowPacker,
+    ) -> Result<bool, SqlError> {
         if *steps == 0 {
             return Ok(false);
         }
@@ -190,14 +206,20 @@ impl Evaluation {
             order_key: spec.order_key,
             peers: self.peers.as_ref().unwrap_or(&nobody),
         };
-        for (function, expr) in self.functions.iter_mut().zip(spec.functions) {
-            if !function.move_to(expr, view, self.next, steps)? {
+        let known = |number: usize| known.get(number).copied().flatten();
+        for (number, (function, expr)) in self.functions.iter_mut().zip(spec.functions).enumerate()
+        {
+            if known(number).is_none() && !function.move_to(expr, view, self.next, steps)? {
                 return Ok(false);
             }
         }
         let before = out.byte_len();
-        for (function, expr) in self.functions.iter_mut().zip(spec.functions) {
-            function.append(expr, view, self.next, out)?;
+        for (number, (function, expr)) in self.functions.iter_mut().zip(spec.functions).enumerate()
+        {
+            match known(number) {
+                Some(value) => out.push(value),
+                None => function.append(expr, view, self.next, out)?,
+            }
         }
         self.next += 1;
         *steps = steps.saturating_sub(1 + (out.byte_len() - before) / BYTES_PER_STEP);

@@ -35,6 +35,8 @@ pub(super) struct Extent {
     lookahead: Lookahead,
     /// The columns that say which value of the order a row reaches, on either side.
     reaches: Vec<usize>,
+    /// Those of them whose rows a slice needs as its context.
+    context_reaches: Vec<usize>,
     has_peers: bool,
     order_key: Vec<ColumnOrder>,
 }
@@ -65,7 +67,19 @@ impl Extent {
             ..Extent::default()
         };
         plan.functions.iter().for_each(|expr| extent.add(expr));
+        extent.context_reaches.clone_from(&extent.reaches);
         extent
+    }
+
+    /// Leaves the frames of these functions out of the context of slices.
+    pub fn omit_context(&mut self, plan: &WindowPlan, numbers: &[usize]) {
+        let mut others = Extent {
+            order_key: self.order_key.clone(),
+            ..Extent::default()
+        };
+        let kept = (0..plan.functions.len()).filter(|n| !numbers.contains(n));
+        kept.for_each(|n| others.add(&plan.functions[n]));
+        self.context_reaches = others.reaches;
     }
 
     pub fn is_limited(&self) -> bool {
@@ -89,9 +103,9 @@ impl Extent {
         })
     }
 
-    /// Whether a RANGE offset of `reader` gets as far as a row on that side of it.
-    fn reaches(&self, reader: &Ordered, side: Side, row: &Ordered) -> bool {
-        self.reaches.iter().any(|c| {
+    /// Whether one of these RANGE offsets of `reader` gets as far as a row on that side of it.
+    fn reaches(&self, columns: &[usize], reader: &Ordered, side: Side, row: &Ordered) -> bool {
+        columns.iter().any(|c| {
             let term = &self.order_key[0];
             let key = comparable(row.row.column(term.column));
             let order = term.compare(key, reader.row.column(*c));
@@ -295,11 +309,11 @@ impl Margin {
             self.previous = Rc::clone(row);
             is_near |= self.passed.groups <= distance.groups;
         }
-        let (reader, read) = if self.is_anchor_read {
-            (row, &self.anchor)
+        let (columns, reader, read) = if self.is_anchor_read {
+            (&extent.reaches, row, &self.anchor)
         } else {
-            (&self.anchor, row)
+            (&extent.context_reaches, &self.anchor, row)
         };
-        is_near || extent.reaches(reader, self.side, read)
+        is_near || extent.reaches(columns, reader, self.side, read)
     }
 }

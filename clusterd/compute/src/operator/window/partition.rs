@@ -2,6 +2,7 @@
 
 use super::Phase;
 use super::order::{Ordered, compare_rows, compare_with};
+use super::sliding::Frames;
 use crate::data::packed::{Entry, List, difference};
 use crate::data::types::*;
 use crate::operator::outputs::Changes;
@@ -23,6 +24,7 @@ pub(super) struct Partition {
     /// until they have been retracted.
     pub rows: SortedRows,
     pub prefixes: Prefixes,
+    pub frames: Frames,
     /// The rows whose count has changed since they were computed. `None`: any row may have, and
     /// checkpoints mean nothing.
     pub changed: Option<BTreeSet<Rc<Ordered>>>,
@@ -83,7 +85,12 @@ impl Partition {
         let marks = self.last_emitted.iter().chain(&self.horizon);
         let marks: usize = marks.map(|row| shared_bytes(row)).sum();
         let work = self.work.as_ref().map_or(0, |phase| phase.heap_bytes());
-        self.rows.heap_bytes() + self.prefixes.bytes + changed + marks + work
+        self.rows.heap_bytes()
+            + self.prefixes.bytes
+            + self.frames.heap_bytes()
+            + changed
+            + marks
+            + work
     }
 
     /// Whether rows that are not looked at cannot give the partition a new error.
@@ -94,6 +101,7 @@ impl Partition {
     /// Forgets which rows are up to date.
     pub fn stop_tracking(&mut self) {
         self.horizon = None;
+        self.frames = Frames::default();
         if let Some(changed) = self.changed.take() {
             free(changed);
         }

@@ -34,9 +34,9 @@ use super::{Shape, Strategy};
 use crate::data::types::WideDiff;
 use plan::guarded;
 use plan::window::{self, Evaluation, PARTITION_ROWS_MAX, Prefix, partition_too_large};
-use repr::{RowRef, SqlError, SqlState};
+use repr::{Row, RowRef, SqlError, SqlState};
 use std::collections::BTreeSet;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::rc::Rc;
 
 /// Which rows are the targets of a slice.
@@ -58,8 +58,16 @@ pub(super) struct Slice {
     pub last: Option<Rc<Ordered>>,
     /// The rows in order, each copy by itself.
     positions: Vec<Rc<Ordered>>,
+    /// The positions of the targets, and of the rows between them.
+    pub targets: Range<usize>,
     /// Of the rows in `positions`.
     pub heap_bytes: usize,
+}
+
+impl Slice {
+    pub fn row_at(&self, position: usize) -> &Row {
+        &self.positions[position].row
+    }
 }
 
 impl window::Partition for Slice {
@@ -194,8 +202,6 @@ pub(super) struct Listing {
     /// Of the rows before the slice, if a function needs it.
     initial: Option<Prefix>,
     checkpoints: Option<Checkpoints>,
-    /// The position of the first target.
-    first_position: usize,
     /// Under a rank limit: the groups of peers so far.
     groups: usize,
     /// False: RANGE offsets are not monotonic, or a prefix has an error.
@@ -229,6 +235,7 @@ impl Listing {
                 first: None,
                 last: None,
                 positions: vec![],
+                targets: 0..0,
                 heap_bytes: 0,
             },
             from: Bound::Unbounded,
@@ -239,7 +246,6 @@ impl Listing {
                 pushed: 0,
                 last: 0,
             }),
-            first_position: 0,
             groups: 0,
             is_regular: true,
         })
@@ -265,10 +271,11 @@ impl Listing {
             first: self.slice.first.take(),
             last: self.slice.last.take(),
             positions: std::mem::take(&mut self.slice.positions),
+            targets: self.slice.targets.clone(),
             heap_bytes: std::mem::take(&mut self.slice.heap_bytes),
         };
         let evaluation = match self.initial.take() {
-            Some(prefix) => Evaluation::resume(shape.spec(), prefix, self.first_position),
+            Some(prefix) => Evaluation::resume(shape.spec(), prefix, slice.targets.start),
             None => Evaluation::new(shape.spec()),
         };
         (slice, evaluation)
@@ -362,10 +369,11 @@ impl Listing {
 
     fn push(&mut self, row: &Rc<Ordered>, copies: usize) {
         if self.slice.first.as_ref() == Some(row) {
-            self.first_position = self.slice.positions.len();
+            self.slice.targets.start = self.slice.positions.len();
         }
         if self.zone.has_targets() {
             self.slice.last = Some(Rc::clone(row));
+            self.slice.targets.end = self.slice.positions.len() + copies;
         }
         self.slice.heap_bytes += shared_bytes(row) + copies.saturating_sub(1) * size_of_val(row);
         let copies = std::iter::repeat_n(row, copies).map(Rc::clone);

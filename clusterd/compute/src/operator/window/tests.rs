@@ -263,30 +263,43 @@ fn random_row(random: &mut Random, keys: usize, nulls: usize, is_wild: bool) -> 
 
 #[test]
 fn changes_give_what_a_query_computes() {
-    check_random_windows(0..250, false);
+    check_random_windows(0..250, Functions::Any);
 }
 
 #[test]
 fn changes_give_what_a_query_computes_where_nulls_are_ignored() {
-    check_random_windows(0..250, true);
+    check_random_windows(0..250, Functions::IgnoringNulls);
 }
 
 #[ignore = "slow"]
 #[test]
 fn changes_give_what_a_query_computes_with_more_seeds() {
-    check_random_windows(250..3000, false);
-    check_random_windows(250..3000, true);
+    check_random_windows(250..3000, Functions::Any);
+    check_random_windows(250..3000, Functions::IgnoringNulls);
+    check_random_windows(250..2000, Functions::Sliding);
+}
+
+/// The kind of functions that a window has at least.
+#[derive(Clone, Copy, PartialEq)]
+enum Functions {
+    Any,
+    IgnoringNulls,
+    Sliding,
 }
 
 /// Checkpoints are dense and any share of changes is followed, so small partitions are cut, too.
-fn check_random_windows(seeds: std::ops::Range<u64>, ignores_nulls: bool) {
+fn check_random_windows(seeds: std::ops::Range<u64>, wanted: Functions) {
     for seed in seeds {
         let random = &mut Random(seed);
         let kind = random.below(10);
         let functions = (0..1 + random.below(2)).map(|_| random_function(random, kind == 0));
         let mut functions: Vec<_> = functions.collect();
         let mut nulls = 1;
-        if ignores_nulls {
+        if wanted == Functions::Sliding {
+            let all = std::iter::repeat_with(|| random_function(random, false));
+            functions.splice(..1, all.filter(sliding::applies).take(2));
+        }
+        if wanted == Functions::IgnoringNulls {
             functions.truncate(random.pick(&[0, 0, 1]));
             functions.extend((0..1 + random.below(2)).map(|_| random_ignoring_nulls(random)));
             nulls = random.pick(&[1, 3, 5]);
@@ -424,6 +437,47 @@ fn the_steps_of_a_change_do_not_grow_with_the_partition() {
         assert_eq!(small, large, "{plan:?}");
         assert!(large.iter().all(|steps| *steps < 300), "{large:?} {plan:?}");
     }
+}
+
+/// All rows are in the frame of the last one. Exact sums of floats begin at 1,000 rows.
+#[test]
+fn the_steps_of_an_appended_row_do_not_grow_with_its_frame() {
+    use AggregateFunc::{Count, Max, SumFloat64, SumInt};
+    let functions = [
+        (Count, INT),
+        (SumInt, INT),
+        (Max(SqlType::Int32), INT),
+        (SumFloat64, FLOAT),
+    ];
+    let functions = functions.map(|(func, column)| {
+        let bounds = [Bound::Reach(Operand::Column(REACHES[0])), Bound::CurrentRow];
+        over(
+            WindowFunc::Aggregate(func),
+            column,
+            FrameUnits::Range,
+            bounds,
+        )
+    });
+    let plan = plan_of(functions.into(), false);
+    let at = |n: i64| row(Some(n), Some(n as i32 % 7), 0.1 * n as f64, -1_000_000);
+    let [small, large] = [1200, 4800].map(|count| {
+        let (mut driver, mut rows) = (Driver::new(&plan, None), Vec::from_iter((0..count).map(at)));
+        driver.commit(rows.iter().map(|row| (row.clone(), 1)).collect(), 128);
+        let steps = [0, 1, 2].map(|n| {
+            rows.push(at(count + n));
+            driver.commit(vec![(at(count + n), 1)], 128)
+        });
+        driver.commit(vec![(rows.swap_remove(900), -1)], 128);
+        assert!(Ok(driver.output) == from_scratch(&plan, &rows));
+        steps[2]
+    });
+    assert_eq!(small, large);
+    assert!(large < 30, "{large}");
+}
+
+#[test]
+fn sliding_frames_give_what_a_query_computes() {
+    check_random_windows(0..250, Functions::Sliding);
 }
 
 /// The first half of the partition has values, and the second half has none.

@@ -1,16 +1,18 @@
 //! Gives the rows of a slice their values, or takes values away, in parts.
 
 use super::Shape;
-use super::partition::{Span, emit_values, is_beyond, start_of};
-use super::slice::Slice;
+use super::partition::{Partition, Span, emit_values, is_beyond, start_of};
+use super::slice::{Coverage, Slice};
 use crate::data::packed::Entry;
 use crate::data::types::*;
 use crate::operator::outputs::Changes;
 use crate::operator::sorted_rows::SortedRows;
 use plan::guarded;
-use plan::window::{Evaluation, Spec};
+use plan::window::Evaluation;
 use repr::{Diff, Row, RowPacker, SqlError};
-use std::ops::Bound;
+use smallvec::SmallVec;
+use std::collections::VecDeque;
+use std::ops::{Bound, Range};
 
 /// The state of computing the targets of a slice.
 pub(super) struct Computation {
@@ -20,12 +22,19 @@ pub(super) struct Computation {
     rest: Span,
     /// The values of the copies of the next row, as far as they have been computed.
     values: Vec<(Row, Diff)>,
+    /// For each position that is still to be computed, the values of the sliding functions.
+    slid: VecDeque<Row>,
+    /// The positions that are not in `slid` yet.
+    unslid: Range<usize>,
 }
 
 impl Computation {
-    pub fn new((slice, evaluation): (Slice, Evaluation)) -> Box<Computation> {
+    pub fn new(shape: &Shape, (slice, evaluation): (Slice, Evaluation)) -> Box<Computation> {
         let bound = |row: &Option<_>| row.clone().map_or(Bound::Unbounded, Bound::Included);
+        let slides = slice.coverage == Coverage::Changes && !shape.sliding.is_empty();
         Box::new(Computation {
+            slid: VecDeque::new(),
+            unslid: if slides { slice.targets.clone() } else { 0..0 },
             rest: (bound(&slice.first), bound(&slice.last)),
             slice,
             evaluation,
@@ -33,24 +42,41 @@ impl Computation {
         })
     }
 
+    pub fn heap_bytes(&self) -> usize {
+        self.slice.heap_bytes + self.slid.capacity() * size_of::<Row>()
+    }
+
     /// Computes the values of each target and emits what has changed; false if the steps end
     /// before.
     pub fn run(
         &mut self,
         shape: &Shape,
-        rows: &mut SortedRows,
+        state: &mut Partition,
         packer: &mut RowPacker,
         time: T,
         out: &mut Changes,
         steps: &mut usize,
     ) -> Result<bool, SqlError> {
+        let Partition { rows, frames, .. } = state;
+        while !self.unslid.is_empty() {
+            if *steps == 0 {
+                return Ok(false);
+            }
+            let reader = self.slice.row_at(self.unslid.start);
+            let Some(values) = guarded(|| frames.values_for(shape, rows, reader, steps))? else {
+                return Ok(false);
+            };
+            self.slid.push_back(values);
+            self.unslid.start += 1;
+            *steps = steps.saturating_sub(1);
+        }
         let mut is_over = Ok(true);
         rows.rewrite(start_of(rows, &self.rest.0), &mut |entry, now| {
             if is_beyond(entry.row, &self.rest.1) {
                 return false;
             }
             let copies = entry.count.count();
-            is_over = copies.and_then(|copies| self.copies(shape.spec(), copies, packer, steps));
+            is_over = copies.and_then(|copies| self.copies(shape, copies, packer, steps));
             if !matches!(is_over, Ok(true)) {
                 self.rest.0 = Bound::Included(shape.shared(entry.row));
                 return false;
@@ -67,7 +93,7 @@ impl Computation {
     /// Computes the values of the copies of one row; false if the steps end before.
     fn copies(
         &mut self,
-        spec: Spec<'_>,
+        shape: &Shape,
         copies: Diff,
         packer: &mut RowPacker,
         steps: &mut usize,
@@ -78,9 +104,22 @@ impl Computation {
         let done: Diff = self.values.iter().map(|(_, copies)| copies).sum();
         for _ in done..copies {
             packer.clear();
-            if !guarded(|| self.evaluation.next(spec, &self.slice, steps, packer))? {
+            let mut known = SmallVec::<_, 8>::new();
+            if let Some(values) = self.slid.front() {
+                known.resize(shape.plan.functions.len(), None);
+                for (number, value) in shape.sliding.iter().zip(values.iter()) {
+                    known[*number] = Some(value);
+                }
+            }
+            let (spec, slice) = (shape.spec(), &self.slice);
+            if !guarded(|| {
+                self.evaluation
+                    .next_with(spec, slice, &known, steps, packer)
+            })? {
                 return Ok(false);
             }
+            drop(known);
+            self.slid.pop_front();
             match self.values.last_mut() {
                 Some((last, copies)) if last.as_ref() == packer.as_row_ref() => *copies += 1,
                 Some(_) | None => self.values.push((packer.finish_row(), 1)),
