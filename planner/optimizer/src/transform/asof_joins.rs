@@ -22,7 +22,8 @@
 //! If the TopK breaks ties by values that read both sides or can fail, the window cannot sort by
 //! them. It then counts groups of peers instead of rows, and the TopK chooses among the peers.
 //!
-//! A `max` or `min` of the compared value needs only the first row, too. So does EXISTS.
+//! A `max` or `min` of the compared value needs only the first row, too. So does EXISTS. `max_by` and
+//! `(array_agg(..))[n]` choose among the first groups of peers.
 //!
 //! The comparison may be of a function of the sorted value, such as `b.ts + '1 s'`. The partners are
 //! still a suffix if that function never decreases. Rows for which it fails are in partitions of
@@ -34,6 +35,7 @@
 //! one. A bound on the far end, as in `b.ts > a.ts - 10`, cannot do that. It does not pay if the left
 //! side would be a cross product, or if a left row has at most one partner anyway.
 
+mod first_rows;
 mod monotone;
 
 use crate::mir_mfp::MirMfp;
@@ -42,15 +44,13 @@ use crate::transform::facts::is_negated;
 use crate::transform::join_cut::{SplitJoin, UnsplitJoin, components};
 use crate::transform::scalars::{call, error_of, or_null, place, unwidened};
 use crate::transform::{Zone, rewrite_outside_recursions};
+use first_rows::{FirstRows, order_by};
 use monotone::{follows_order, rises_with};
 use plan::mir::{ColumnOrder, JoinImplementation};
 use plan::window::{Bound, Frame, FrameUnits, Operand};
-use plan::{AggregateExpr, AggregateFunc, Mir, ScalarExpr, WindowExpr, WindowFunc};
+use plan::{Mir, ScalarExpr, WindowExpr, WindowFunc};
 use planner::mir::{boxed, expr};
 use repr::{Datum, SqlType};
-
-/// The most rows that may be wanted for a left row. A new right row changes that many ranges.
-const ROWS_MAX: u16 = 1000;
 
 pub fn asof_joins(mir: &mut Mir, zone: Zone) {
     // The loop of a recursion has neither windows nor range joins.
@@ -63,84 +63,6 @@ pub fn asof_joins(mir: &mut Mir, zone: Zone) {
         *node.children_mut()[0] = narrowed;
         Some(node)
     });
-}
-
-/// The input rows that a TopK or a Reduce needs: the first rows of each group.
-struct FirstRows {
-    group: Vec<ScalarExpr>,
-    /// The columns of the terms mean nothing.
-    order: Vec<(ScalarExpr, ColumnOrder)>,
-    /// Expressions whose bytes break ties.
-    ties: Vec<ScalarExpr>,
-    count: u16,
-    /// Whether its output is just those rows.
-    is_result: bool,
-}
-
-impl FirstRows {
-    /// In terms of the input of `block`, which is that of the node.
-    fn of(node: &Mir, block: &MirMfp) -> Option<FirstRows> {
-        let inlined = |e: &ScalarExpr| {
-            let mut e = e.clone();
-            e.permute(&|c| block.projection[c]);
-            block.inlined(&e)
-        };
-        if let Mir::Reduce {
-            group_key,
-            aggregates,
-            ..
-        } = node
-        {
-            let term = |aggregate: &AggregateExpr| {
-                let desc = matches!(aggregate.func, AggregateFunc::Max(_));
-                let is_extreme = desc || matches!(aggregate.func, AggregateFunc::Min(_));
-                let value = inlined(&aggregate.expr).filter(|_| is_extreme)?;
-                Some((value, order_by(0, desc)))
-            };
-            return (aggregates.len() <= 1).then_some(FirstRows {
-                group: group_key.iter().map(inlined).collect::<Option<_>>()?,
-                order: aggregates.iter().map(term).collect::<Option<_>>()?,
-                ties: vec![],
-                count: 1,
-                is_result: false,
-            });
-        }
-        let Mir::TopK {
-            group_key,
-            order_key,
-            limit: Some(limit),
-            offset,
-            ..
-        } = node
-        else {
-            return None;
-        };
-        let Datum::Int64(limit @ 1..) = limit.as_literal()? else {
-            return None;
-        };
-        let count = u16::try_from(limit.unsigned_abs().checked_add(*offset)?).ok();
-        let term = |term: &ColumnOrder| Some((block.output(term.column)?, *term));
-        let columns = 0..block.projection.len();
-        let first = FirstRows {
-            group: group_key
-                .iter()
-                .map(|c| block.output(*c))
-                .collect::<Option<_>>()?,
-            order: order_key.iter().map(term).collect::<Option<_>>()?,
-            ties: columns.map(|c| block.output(c)).collect::<Option<_>>()?,
-            count: count.filter(|count| *count <= ROWS_MAX)?,
-            is_result: *offset == 0,
-        };
-        (!first.order.is_empty()).then_some(first)
-    }
-}
-
-fn order_by(column: usize, desc: bool) -> ColumnOrder {
-    ColumnOrder {
-        column,
-        desc,
-        nulls_last: !desc,
-    }
 }
 
 /// The input of a TopK or a Reduce without the pairs that it does not need, and whether that is the
@@ -203,9 +125,10 @@ fn nearest_pairs(mut first: FirstRows, mut cut: SplitJoin, zone: Zone) -> Option
     };
     let mut sorted_by = first.order.iter().map(|(e, _)| e).chain(&first.ties);
     // An aggregate has its own rule for equal values such as 1.0 and 1.00.
-    let has_unknown_ties = first.ties.is_empty()
-        && !first.order.is_empty()
-        && value.typ(&types).ty.needs_key_canonical();
+    let has_unknown_ties = first.needs_peers
+        || first.ties.is_empty()
+            && !first.order.is_empty()
+            && value.typ(&types).ty.needs_key_canonical();
     let counts_rows = sorted_by.all(is_sortable) && !has_unknown_ties;
     if !counts_rows {
         first.order.clear();

@@ -20,6 +20,9 @@
 //! Keys and arguments are now evaluated for rows that the join drops, which must raise no error. So
 //! the error of an expression is one more key of the groups, and is raised where its value is read.
 //!
+//! If no relation pays as the source, an input of the join may: a UNION ALL, a TopK, a window or a
+//! table function. It is bound to a name, and so becomes a relation.
+//!
 //! # Where it must not be applied
 //!
 //! * To DISTINCT aggregates, lists and order statistics, which cannot be combined from parts.
@@ -32,8 +35,9 @@ mod combine;
 mod partial;
 mod polynomial;
 
+use crate::mir_mfp::below_block;
 use crate::transform::cse::hoist;
-use crate::transform::inline_lets::{bind, unused_local};
+use crate::transform::inline_lets::{bind, get_local, unused_local};
 use carry::{carry, reaches};
 use combine::combine;
 pub use combine::{Split, combined, first_step, reduce_as};
@@ -57,15 +61,14 @@ pub fn aggregate_all_early(mir: &mut Mir) {
 fn rewrite_all(mir: &mut Mir, pays: fn(&Partial) -> bool) {
     let mut next = unused_local(mir);
     mir.visit_mut_post(&mut |node| {
-        if let Some(new) = rewrite(node, next, pays) {
-            next += 1;
+        if let Some(new) = rewrite(node, &mut next, pays) {
             *node = new;
         }
     });
 }
 
-/// The Reduce over partial results, which are bound to `local`.
-fn rewrite(node: &Mir, local: u64, pays: fn(&Partial) -> bool) -> Option<Mir> {
+/// The Reduce over partial results. `next` is the first id that no binding has.
+fn rewrite(node: &Mir, next: &mut u64, pays: fn(&Partial) -> bool) -> Option<Mir> {
     let Mir::Reduce {
         input,
         group_key,
@@ -78,16 +81,56 @@ fn rewrite(node: &Mir, local: u64, pays: fn(&Partial) -> bool) -> Option<Mir> {
         return None;
     }
     let mut bindings = vec![];
-    let input = hoist((**input).clone(), &mut bindings);
-    let attempt = |(source, column): (Id, Option<usize>)| {
-        let mut partial = Partial::new(source, local);
-        let reduce = over_partial(&input, column, group_key, aggregates, &mut partial)?;
-        pays(&partial).then_some((partial, reduce))
+    let mut input = hoist((**input).clone(), &mut bindings);
+    let best = |input: &Mir, local: u64| {
+        let attempt = |(source, column): (Id, Option<usize>)| {
+            let mut partial = Partial::new(source, local);
+            let reduce = over_partial(input, column, group_key, aggregates, &mut partial)?;
+            pays(&partial).then_some((partial, reduce))
+        };
+        let attempts = sources(input, aggregates).into_iter().filter_map(attempt);
+        attempts.min_by_key(|(partial, _)| partial.key_count())
     };
-    let attempts = sources(&input, aggregates).into_iter().filter_map(attempt);
-    let (partial, reduce) = attempts.min_by_key(|(partial, _)| partial.key_count())?;
+    let mut local = *next;
+    let (partial, reduce) = best(&input, local).or_else(|| {
+        bind_join_inputs(&mut input, &mut bindings, &mut local);
+        (local > *next).then(|| best(&input, local))?
+    })?;
     bindings.push((local, partial.reduce()?));
+    *next = local + 1;
     Some(bind(bindings, reduce))
+}
+
+/// Binds the inputs of joins through which partial results cannot be carried. A Reduce is left out,
+/// because it may be the result of this rewrite.
+fn bind_join_inputs(mir: &mut Mir, bindings: &mut Vec<(u64, Mir)>, next: &mut u64) {
+    match mir {
+        Mir::Map { input, .. } | Mir::Filter { input, .. } | Mir::Project { input, .. } => {
+            bind_join_inputs(input, bindings, next);
+        }
+        Mir::Join { inputs, .. } => {
+            for input in inputs.iter_mut().filter(|input| may_be_source(input)) {
+                let value = input.take();
+                *input = get_local(*next, &value);
+                bindings.push((*next, value));
+                *next += 1;
+            }
+        }
+        _ => {}
+    }
+}
+
+fn may_be_source(input: &Mir) -> bool {
+    match below_block(input) {
+        Mir::TopK { .. } | Mir::Window { .. } | Mir::Threshold { .. } => true,
+        Mir::Union { .. } | Mir::FlatMap { .. } => {
+            // A Reduce needs rows whose multiplicities are positive.
+            let mut subtracts = false;
+            input.visit(&mut |node| subtracts |= matches!(node, Mir::Negate { .. }));
+            !subtracts
+        }
+        _ => false,
+    }
 }
 
 /// Aggregates the binding `source` before it is joined in `input`. Returns its partial results, and

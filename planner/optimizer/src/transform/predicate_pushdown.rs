@@ -34,11 +34,12 @@
 //!   drop whole groups. A bound on `row_number()` adds a TopK below the Window.
 //! * Join: a conjunct over one input moves to that input. An equality of two expressions of the
 //!   same base type becomes an equivalence class, unless it reads `mz_now()`. Both forms reject
-//!   NULL. Other conjuncts stay, but a disjunction may imply a weaker filter for an input.
+//!   NULL. Other conjuncts stay, but a disjunction may imply a weaker filter for an input. A
+//!   conjunct is also copied to the other side of a semijoin (`semijoins`).
 //! * Let: conjuncts that every reader of the binding applies move into its value.
 //!
-//! Outer joins need no rule: decorrelation has expanded them into inner joins, unions and
-//! negations.
+//! Outer joins need no further rule: decorrelation has expanded them into inner joins, semijoins,
+//! unions and negations.
 //!
 //! # Where it must not be applied
 //!
@@ -54,6 +55,8 @@
 //! A conjunct that moves below a join sees rows that have no match, so it may raise an error that
 //! the original plan did not. The additional filters that are derived for a join's inputs are made
 //! only from conjuncts that cannot fail.
+
+mod semijoins;
 
 use crate::transform::equivalences::{offsets, single_input};
 use crate::transform::facts;
@@ -355,7 +358,7 @@ fn push_let(id: u64, value: Mir, body: Mir, predicates: Vec<ScalarExpr>, uses: &
 }
 
 fn push_join(
-    inputs: Vec<Mir>,
+    mut inputs: Vec<Mir>,
     equivalences: Vec<Vec<ScalarExpr>>,
     predicates: Vec<ScalarExpr>,
     uses: &mut Uses,
@@ -379,6 +382,7 @@ fn push_join(
             down[0].push(predicate);
         } else if let Some(input) = single_input(&offsets, &predicate) {
             copy_to_equals(&predicate, &classes, &offsets, &mut down);
+            semijoins::copy_below_distinct(&predicate, &classes, &types, &offsets, &mut inputs);
             down[input].push(localized(predicate, offsets[input]));
         } else if let Some((a, b)) = expr::as_eq(&predicate)
             && expr::type_of(a, &types)

@@ -61,7 +61,13 @@ pub fn null_safe(key: ScalarExpr, ty: &SqlType) -> ScalarExpr {
 
 /// The value as a numeric, if it is one or an integer.
 pub fn to_numeric(e: ScalarExpr, columns: &[ColumnType]) -> Option<ScalarExpr> {
-    let cast = match e.typ(columns).ty {
+    let ty = e.typ(columns).ty;
+    cast_to_numeric(e, &ty)
+}
+
+/// As [`to_numeric`], for a value of a known type.
+pub fn cast_to_numeric(e: ScalarExpr, ty: &SqlType) -> Option<ScalarExpr> {
+    let cast = match ty {
         SqlType::Numeric(_) => return Some(e),
         SqlType::Int16 => "cast_int2_to_numeric",
         SqlType::Int32 => "cast_int4_to_numeric",

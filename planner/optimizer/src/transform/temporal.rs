@@ -9,6 +9,8 @@
 //! Filter ts > now() - '1 day'        ->     Filter mz_now() < ts + '1 day'
 //! ```
 //!
+//! A comparison of seconds since 1970 first becomes one of timestamps (`epoch`).
+//!
 //! Any other condition (OR, `<>`, CASE, intervals of months) may be true in several periods. For
 //! each row, the *boundaries* are the times at which one of its comparisons may change. They divide
 //! time into disjoint periods, and the row is present in those at whose start the condition holds:
@@ -37,6 +39,7 @@
 mod clock;
 mod columns;
 mod comparison;
+mod epoch;
 mod periods;
 #[cfg(test)]
 mod tests;
@@ -107,6 +110,9 @@ impl Rewrite {
                 reads_time = true;
                 // Parts of the expression are taken out of it.
                 fits &= e.copy_operands();
+                if fits && self.level.has(Feature::EpochComparisons) {
+                    epoch::compare_timestamps(e, self.zone);
+                }
             }
         });
         if !fits {
@@ -151,9 +157,12 @@ impl Rewrite {
         if predicates.iter().all(is_done) {
             return Ok(filtered(input, predicates));
         }
-        let (mut timed, others): (Vec<_>, Vec<_>) = predicates
-            .into_iter()
-            .partition(ScalarExpr::contains_mz_now);
+        let mut conjuncts = vec![];
+        for predicate in predicates {
+            expr::conjuncts(predicate, &mut conjuncts);
+        }
+        let (mut timed, others): (Vec<_>, Vec<_>) =
+            conjuncts.into_iter().partition(ScalarExpr::contains_mz_now);
         let mut input = filtered(input, others);
         let arity = input.arity();
         let solved = |p| Comparison::of(p, self.zone).filter(Comparison::holds_in_one_period);
@@ -305,6 +314,7 @@ fn unsupported() -> SqlError {
     )
     .with_hint(
         "Compare an expression of the row with now(), current_date or mz_now(), to which \
-         intervals may be added and date_trunc applied, as in: ts > now() - interval '1 day'.",
+         intervals may be added and date_trunc or extract(epoch) applied, as in: \
+         ts > now() - interval '1 day'.",
     )
 }

@@ -237,5 +237,7 @@ features! {
         Ranges,
         /// Collations other than by bytes.
         Collations,
+        /// `extract(epoch from now())` in the comparisons of maintained views.
+        EpochComparisons,
     }
 }

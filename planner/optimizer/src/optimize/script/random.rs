@@ -330,6 +330,33 @@ fn asof_join(dice: &mut Dice) -> String {
     }
 }
 
+/// Aggregates that choose a value of the nearest rows.
+fn nearest_value(dice: &mut Dice) -> String {
+    let (right, left) = dice.pick(ORDERED);
+    let sign = dice.pick(&["<", "<=", ">", ">="]);
+    // Some take the farthest rows.
+    let (extreme, direction) = match sign.starts_with('<') == dice.chance(90) {
+        true => ("max", "desc"),
+        false => ("min", "asc"),
+    };
+    let aggregate = |_| match dice.roll(6) {
+        0 => format!("{extreme}({right})"),
+        1 => format!("(array_agg(b.n order by {right} {direction}, b.l))[2]"),
+        2 => format!("{extreme}_by(b.id, {})", dice.pick(&[right, "a.i", "b.l"])),
+        3 => format!("{extreme}_by(b.t, {right}) filter (where b.k > 0)"),
+        _ => format!(
+            "{extreme}_by({}, {right})",
+            dice.pick(&["b.n", "b.id - a.id"])
+        ),
+    };
+    let aggregates = [(); 2].map(aggregate)[..dice.pick(&[1, 1, 2])].join(", ");
+    let key = dice.pick(&["", "b.k = a.k and "]);
+    format!(
+        "select a.id, s.* from p a, lateral \
+         (select {aggregates}, 1 + a.id from q b where {key}{right} {sign} {left}) s (x)"
+    )
+}
+
 /// As-of joins whose bound is not the sorted value itself.
 fn shifted_asof_join(dice: &mut Dice) -> String {
     let (on, order) = dice.pick(&[
@@ -502,6 +529,44 @@ fn aggregation(dice: &mut Dice) -> String {
     ]) {
         "" => format!("select {aggregates} from {from}"),
         keys => format!("select {keys}, {aggregates} from {from} group by {keys}"),
+    }
+}
+
+/// The aggregated rows are not those of a table.
+fn aggregation_of_subquery(dice: &mut Dice) -> String {
+    let source = dice.pick(&[
+        "select * from q union all select * from p where i > 0",
+        "select * from q where i > 0 union all select * from q where k = 1",
+        "select distinct on (l, t) * from q order by l, t, id",
+        "select q.*, lag(i) over (order by id) from q",
+        "select q.*, e from q, unnest(ints) e",
+        "select * from q except all select * from p",
+    ]);
+    let aggregates = [(); 2].map(|()| dice.pick(AGGREGATES)).join(", ");
+    let (kind, on) = (dice.pick(&["", "", "left"]), equality(dice, "a", "b"));
+    format!("select b.t, {aggregates} from ({source}) a {kind} join r b on {on} group by 1")
+}
+
+/// Filters above semijoins, and above the outer joins that have one.
+fn filtered_semijoin(dice: &mut Dice) -> String {
+    let filter = dice.pick(&[
+        "a.k = o.k",
+        "a.i is null or a.i < o.i",
+        "a.n::text = o.n::text",
+        "a.f::text like '-%'",
+        "10 / a.k > o.k",
+    ]);
+    let on = dice.pick(&["b.id = a.id and b.k = o.k", "b.i < a.i", "b.n = o.n"]);
+    match dice.roll(4) {
+        0 => format!(
+            "select o.id, a.id, b.id from p o cross join q a left join r b on {on} where {filter}"
+        ),
+        1 => format!(
+            "select o.id, a.id from p o, q a where (a.k, a.n, a.f) in (select k, m, f from r) and ({filter})"
+        ),
+        _ => format!(
+            "select o.id, (select count(b.id) from q a left join r b on {on} where {filter}) from p o"
+        ),
     }
 }
 
@@ -725,4 +790,19 @@ fn stars_have_the_same_aggregates() {
         star,
         &["late_dimensions", "grouping_sets", "eager_aggregation"],
     );
+}
+
+#[test]
+fn aggregates_of_the_nearest_rows_are_identical() {
+    check(40, nearest_value, &["asof_joins"]);
+}
+
+#[test]
+fn eager_aggregates_of_subqueries_are_identical() {
+    check(30, aggregation_of_subquery, &["eager_aggregation"]);
+}
+
+#[test]
+fn filtered_semijoins_have_the_same_rows() {
+    check(20, filtered_semijoin, &[]);
 }

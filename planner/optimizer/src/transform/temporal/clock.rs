@@ -328,7 +328,7 @@ pub(super) fn mz_timestamp(time: Timestamp) -> ScalarExpr {
     ScalarExpr::literal(Datum::MzTimestamp(time), SqlType::MzTimestamp)
 }
 
-fn interval(months: i32, days: i32, micros: i64) -> ScalarExpr {
+pub(super) fn interval(months: i32, days: i32, micros: i64) -> ScalarExpr {
     let span = Interval::new(months, days, micros);
     ScalarExpr::literal(Datum::Interval(span), SqlType::Interval)
 }
@@ -344,7 +344,7 @@ fn negated(span: ScalarExpr) -> ScalarExpr {
     call("interval_um", [span], SqlType::Interval)
 }
 
-fn plus(time: ScalarExpr, span: ScalarExpr) -> ScalarExpr {
+pub(super) fn plus(time: ScalarExpr, span: ScalarExpr) -> ScalarExpr {
     call("timestamp_pl_interval", [time, span], TIMESTAMP)
 }
 
@@ -352,15 +352,15 @@ fn minus(time: ScalarExpr, span: ScalarExpr) -> ScalarExpr {
     call("timestamp_mi_interval", [time, span], TIMESTAMP)
 }
 
-fn timestamp(time: PgTimestamp) -> ScalarExpr {
+pub(super) fn timestamp(time: PgTimestamp) -> ScalarExpr {
     ScalarExpr::literal(Datum::Timestamp(time), TIMESTAMP)
 }
 
-fn since_1970(micros: i64) -> ScalarExpr {
+pub(super) fn since_1970(micros: i64) -> ScalarExpr {
     timestamp(PgTimestamp(micros - UNIX_TO_PG_EPOCH_USECS))
 }
 
-fn as_text(e: &ScalarExpr) -> Option<&str> {
+pub(super) fn as_text(e: &ScalarExpr) -> Option<&str> {
     let Datum::String(text) = e.as_literal()? else {
         return None;
     };

@@ -149,7 +149,7 @@ impl Comparison {
 }
 
 /// A comparison in which one side reads the time, as (that side, operator, the other side).
-fn sides(e: &ScalarExpr) -> Option<(&ScalarExpr, Func, &ScalarExpr)> {
+pub(super) fn sides(e: &ScalarExpr) -> Option<(&ScalarExpr, Func, &ScalarExpr)> {
     let ([left, right], ScalarExpr::Call { func, .. }) = (operands(e)?, e) else {
         return None;
     };

@@ -194,6 +194,52 @@ fn differences_are_compared_with_any_amount() {
     }
 }
 
+/// Each number is compared with values at and around those that it has at one of the times.
+#[test]
+fn seconds_since_1970_are_solved_for_the_time() {
+    let rows = "(values (1677585600, 0), (1677585600, -1), (1677585599.5, 0.5), (1677585600.000001, 0),
+        (1677585599.9999995, 0), (0, 1677585600), (0, 1677585600.5), (-1, 1677585600.5), (1, 1677585599.5),
+        (1e30, 0), (-1e30, 0), (null, 0), (0, null), ('NaN', 0), ('Infinity', 0), ('-Infinity', 0)) t (x, n)";
+    let numbers = [
+        ("@ - n", "x"),
+        ("n - @", "-x"),
+        ("floor(@ - n)", "x"),
+        ("ceil(@ - n)", "x"),
+        ("round(@ - n)", "x"),
+        ("trunc(@ - n)", "x"),
+        ("-floor(n - @)", "x"),
+        ("(@ * 1000)::bigint", "(x + n) * 1000"),
+        ("@::int - 60", "x + n - 60"),
+        ("floor((@ - n) / 60)", "floor(x / 60)"),
+        ("(@ - n)::bigint / 60", "trunc(x / 60)"),
+        ("(@ - n) / 3600", "0"),
+    ];
+    for (number, value) in numbers {
+        let number = number.replace('@', "extract(epoch from now())");
+        for op in ["<", "<=", "=", ">=", ">", "<>"] {
+            let sql = format!("select * from {rows} where {number} {op} {value}");
+            assert!(check_query(&sql), "{sql} never changes");
+        }
+    }
+    let special = "(values (numeric 'NaN'), ('Infinity'), ('-Infinity'), (1677585600))";
+    for condition in ["@ - n < x", "n - @ >= x", "@ + n = x"] {
+        let condition = condition.replace('@', "extract(epoch from now())");
+        check_query(&format!(
+            "select * from {special} a (x), {special} b (n) where {condition}"
+        ));
+    }
+    for condition in [
+        "extract(epoch from ts) > extract(epoch from now()) - 86400",
+        "extract(epoch from current_date) = extract(epoch from d)",
+        "n > 1 and extract(epoch from now() - tz) / 3600 < n",
+        "n > 1 and extract(epoch from ts - localtimestamp) >= -43200",
+        "n > 1 and extract(epoch from now() - interval '1 month')::bigint > extract(epoch from ts)",
+        "n = 1 or extract(epoch from now())::int <= 2147483647 and ts < now()",
+    ] {
+        assert!(check(condition), "{condition} never changes");
+    }
+}
+
 #[test]
 fn conditions_may_be_in_on_and_having() {
     let join = |kind: &str, condition: &str| {
@@ -296,6 +342,9 @@ fn other_conditions_are_refused() {
     };
     for condition in [
         "extract(hour from now()) = n",
+        "date_part('epoch', now()) < n",
+        "extract(epoch from now()) * 3 < n",
+        "extract(epoch from now()) / 60 < extract(epoch from ts) / 60",
         "ts::time < localtime",
         "now() = any (array[array[tz]])",
         "ts + (now() - tz) > now()",
@@ -307,6 +356,7 @@ fn other_conditions_are_refused() {
     ] {
         refusal(condition, Level::NEWEST);
     }
+    refusal("extract(epoch from now()) < n", Level(3));
     refusal("now() <= coalesce(tz, now())", Level(2));
     refusal("case when ts > now() then 1 / n > 0 end", Level(2));
     refusal("mz_now() < ts or n = 1", Level(1));
