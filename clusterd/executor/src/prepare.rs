@@ -42,6 +42,7 @@ use session::transaction::history::remember_refusal;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use syntax::parse::Parsed;
+use syntax::parse::literal_rows::parse_for_planning;
 
 /// Longer statements are parsed and planned in `block_in_place`: they could delay the other tasks
 /// of the thread.
@@ -408,7 +409,7 @@ pub fn parse(attempt: &Attempt<'_>, sql: &str) -> Result<Vec<Parsed>> {
 pub fn parse_held(attempt: &Attempt<'_>, sql: &str) -> Result<(Vec<Parsed>, Option<Reservation>)> {
     let long = sql.len() > INLINE_TEXT_BYTES;
     let _running = attempt.cancel.running(statement_timeout(attempt));
-    let parse = || preparer(attempt).measured(|| syntax::parse::parse(sql));
+    let parse = || preparer(attempt).measured(|| parse_for_planning(sql));
     let (parsed, memory) = block_in_place_if(long, parse)?;
     let parsed = parsed.map_err(|error| secrecy::without_secrets(error, sql))?;
     Ok((parsed, memory))

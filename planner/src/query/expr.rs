@@ -6,7 +6,7 @@ mod branches;
 pub(crate) mod domain;
 pub(super) mod inherited;
 pub(crate) mod json;
-pub(super) mod literal;
+pub(crate) mod literal;
 mod logical_time;
 pub(crate) mod operands;
 pub(crate) mod record;

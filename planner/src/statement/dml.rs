@@ -2,6 +2,7 @@
 
 mod batches;
 mod conflict;
+mod literal_rows;
 pub(crate) mod locked;
 pub(super) mod merge;
 mod policies;
@@ -47,6 +48,7 @@ use catalog::rules::Rule;
 use catalog::security::PolicyCommand;
 use catalog::triggers::Event;
 use catalog::{Item, ItemKind, Table, View, is_dropped};
+use literal_rows::PackedRows;
 use plan::mir::ColumnOrder;
 use policies::TargetPolicies;
 use random_defaults::RandomDefault;
@@ -58,6 +60,7 @@ use std::borrow::Cow;
 use std::rc::Rc;
 use std::sync::Arc;
 use subfield::{field_target, with_field};
+use syntax::ast::literal_rows::LiteralRows;
 use syntax::ast::position;
 use syntax::ast::sql::{
     AccessExpr, Assignment, AssignmentTarget, Delete, Expr, FromTable, Ident, Insert, ObjectName,
@@ -67,6 +70,7 @@ use syntax::ast::sql::{
 use syntax::error::unsupported_feature;
 use syntax::name::Name;
 use syntax::parse::fold;
+use syntax::parse::literal_rows::whole_insert;
 use writable::ViewMapping;
 
 /// A table to be written.
@@ -352,6 +356,13 @@ pub(super) fn insert(
                 .with_hint("Handle the conflict in the trigger's function."),
         );
     }
+    let mut literals = scx.clauses.literal_rows(insert);
+    let names_field = insert.columns.iter().any(|name| name.0.len() > 1);
+    let tree = literals
+        .take_if(|_| names_field)
+        .map(whole_insert)
+        .transpose()?;
+    let insert = tree.as_ref().unwrap_or(insert);
     let whole = subfield::with_whole_columns(&target, insert)?;
     let insert = whole.as_ref().unwrap_or(insert);
     let mut idents = vec![];
@@ -371,6 +382,9 @@ pub(super) fn insert(
                     row.push(default(scx.session, planner, &target, column)?);
                 }
                 (Hir::unit().map(row), vec![], vec![])
+            }
+            Some(_) if let Some(rows) = literals => {
+                rows_of_literals(scx, planner, &target, &columns, rows, &idents)?
             }
             Some(query) => {
                 let has_triggers = !scx.session.catalog.triggers_of(target.item.id).is_empty();
@@ -421,8 +435,45 @@ pub(super) fn row_rules(
     RowRules::new(session.catalog, target.item, &is_given)
 }
 
-/// Rows of the whole table made from VALUES or a query for some of its columns, the defaults that
-/// are not in them yet, and the order of the rows if that matters.
+/// Rows of the whole table, the defaults that are not in them yet, and the order of the rows if that
+/// matters.
+type SourceRows = (Hir, Vec<RandomDefault>, Vec<ColumnOrder>);
+
+fn rows_of_literals(
+    scx: &StatementContext<'_>,
+    planner: &QueryContext<'_>,
+    target: &Target<'_>,
+    columns: &[usize],
+    rows: &LiteralRows,
+    named: &[Ident],
+) -> Result<SourceRows, SqlError> {
+    if check_count(rows.width(), columns.len(), named, 0).is_ok() {
+        let columns = &columns[..rows.width()];
+        target.note_write(planner, Privileges::INSERT, columns);
+        match literal_rows::pack(scx, planner, target, columns, rows) {
+            Some(PackedRows::Whole(hir)) => return Ok((hir, vec![], vec![])),
+            Some(PackedRows::Given(hir, given)) => {
+                let value = |column: usize| {
+                    Ok(given
+                        .iter()
+                        .position(|c| *c == column)
+                        .map(HirScalar::column))
+                };
+                let by_number = ColumnOrder {
+                    column: given.len(),
+                    desc: false,
+                    nulls_last: true,
+                };
+                return with_defaults(scx, planner, target, hir, &value, vec![by_number], true);
+            }
+            None => {}
+        }
+    }
+    let query = whole_insert(rows)?.source.expect("the statement has rows");
+    source_rows(scx, planner, target, columns, &query, named, true)
+}
+
+/// The rows of VALUES or of a query, which are for some of the table's columns.
 fn source_rows(
     scx: &StatementContext<'_>,
     planner: &QueryContext<'_>,
@@ -431,7 +482,7 @@ fn source_rows(
     query: &Query,
     named: &[Ident],
     shows_order: bool,
-) -> Result<(Hir, Vec<RandomDefault>, Vec<ColumnOrder>), SqlError> {
+) -> Result<SourceRows, SqlError> {
     let plain = query.with.is_none()
         && query.order_by.is_none()
         && query.limit_clause.is_none()
@@ -463,20 +514,40 @@ fn source_rows(
             types[i] = ty;
         }
     }
+    let value = |column: usize| {
+        let Some(i) = columns.iter().position(|c| *c == column) else {
+            return Ok(None);
+        };
+        if ignores(scx, target, column)? {
+            return Ok(None);
+        }
+        target.check_given(column, INSERTED)?;
+        let typed = Typed::new(HirScalar::column(i), types[i].clone());
+        assign(
+            planner,
+            target,
+            column,
+            typed.at(item_position(&query.body, i)),
+        )
+        .map(Some)
+    };
+    with_defaults(scx, planner, target, hir, &value, order_by, shows_order)
+}
+
+/// Makes rows of the table from those of `hir`. A column gets its default unless it has a `value`.
+fn with_defaults(
+    scx: &StatementContext<'_>,
+    planner: &QueryContext<'_>,
+    target: &Target<'_>,
+    hir: Hir,
+    value: &dyn Fn(usize) -> Result<Option<HirScalar>, SqlError>,
+    order_by: Vec<ColumnOrder>,
+    shows_order: bool,
+) -> Result<SourceRows, SqlError> {
     let (mut scalars, mut drawn) = (vec![], vec![]);
     for column in 0..target.desc.arity() {
-        let given = columns.iter().position(|c| *c == column);
-        let given = match given {
-            Some(_) if ignores(scx, target, column)? => None,
-            given => given,
-        };
-        scalars.push(match given {
-            Some(i) => {
-                target.check_given(column, INSERTED)?;
-                let typed = Typed::new(HirScalar::column(i), types[i].clone());
-                let typed = typed.at(item_position(&query.body, i));
-                assign(planner, target, column, typed)?
-            }
+        scalars.push(match value(column)? {
+            Some(value) => value,
             None => match default(scx.session, planner, target, column)? {
                 default if default.is_drawn() => {
                     drawn.push(RandomDefault::new(column, default)?);

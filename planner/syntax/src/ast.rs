@@ -10,6 +10,7 @@ mod connector;
 mod external;
 mod function;
 mod grant;
+pub mod literal_rows;
 mod login;
 pub mod plpgsql;
 mod policy;

@@ -15,6 +15,7 @@ mod control;
 pub mod ddl;
 mod dialect;
 pub mod lex;
+pub mod literal_rows;
 mod maintenance;
 mod missing;
 mod misspelled;
@@ -61,12 +62,17 @@ pub struct Parsed {
 
 /// Cuts a text into statements and parses each. Nothing is returned if any of them is wrong.
 pub fn parse(sql: &str) -> Result<Vec<Parsed>, SqlError> {
-    without_panic(|| parse_statements(sql))
+    parse_without(sql, 0..0)
 }
 
-fn parse_statements(sql: &str) -> Result<Vec<Parsed>, SqlError> {
+/// As [`parse`], as if these bytes were white space.
+fn parse_without(sql: &str, skipped: Range<usize>) -> Result<Vec<Parsed>, SqlError> {
+    without_panic(|| parse_statements(sql, skipped))
+}
+
+fn parse_statements(sql: &str, skipped: Range<usize>) -> Result<Vec<Parsed>, SqlError> {
     repr::format::checked_text(sql)?;
-    let (source, tokens) = lex::tokenize(sql)?;
+    let (source, tokens) = lex::tokenize_without(sql, skipped)?;
     source.check_names(&tokens)?;
     let mut parsed = vec![];
     let mut end = 0;

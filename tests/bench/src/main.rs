@@ -17,6 +17,7 @@ mod etcd;
 mod expiry;
 mod goals;
 #[cfg(target_os = "linux")]
+mod inserts;
 mod instructions;
 mod live;
 mod matching;
@@ -65,6 +66,8 @@ enum Command {
     Access(access::Options),
     /// Queries that run once over a million rows, beside PostgreSQL 15.
     OneShot(one_shot::Options),
+    /// INSERTs of 1,000 rows, as literals and as array parameters, beside PostgreSQL 15.
+    Inserts(inserts::Options),
     /// Pages, ranges, joins and other reads of applications from tables and materialized views,
     /// beside PostgreSQL 15 with the same indexes.
     Reads(reads::Options),
@@ -142,6 +145,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Tpcc(options) => tpcc::run(&options).await,
         Command::Access(options) => access::run(&options).await,
         Command::OneShot(options) => one_shot::run(&options).await,
+        Command::Inserts(options) => inserts::run(&options).await,
         Command::Reads(options) => reads::run(&options).await,
         Command::Routines(options) => routines::run(&options).await,
         Command::Matching(options) => matching::run(&options).await,

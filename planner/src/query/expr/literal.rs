@@ -121,12 +121,12 @@ pub(crate) fn unknown_text(text: &str) -> Typed {
     Typed::new(literal, SqlType::Unknown)
 }
 
-pub(super) fn unknown_null() -> Typed {
+pub(crate) fn unknown_null() -> Typed {
     Typed::new(HirScalar::null(SqlType::Unknown), SqlType::Unknown)
 }
 
 /// int4 if it fits, else int8, else numeric.
-pub(super) fn number(digits: &str, negative: bool) -> Result<Typed, SqlError> {
+pub(crate) fn number(digits: &str, negative: bool) -> Result<Typed, SqlError> {
     let text = if negative {
         format!("-{digits}")
     } else {

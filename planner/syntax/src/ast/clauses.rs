@@ -3,6 +3,7 @@
 //! The parser takes them out of the tokens, and records each under the source position of the node
 //! that it belongs to. So a tree must be planned with the [`Clauses`] of its own text.
 
+use super::literal_rows::LiteralRows;
 use super::sql::{AccessExpr, Cte, Expr, Ident, Insert, ObjectName, Query, Select, With};
 use catalog::lock_mode::RowLockMode;
 use plan::mir::RecursionLimit;
@@ -38,6 +39,8 @@ pub(crate) enum Clause {
     Inference(Box<Inference>),
     /// The name of the column.
     Subscripts(Vec<AccessExpr>),
+    /// The character behind INSERT, at which no token with a clause begins.
+    LiteralRows(Box<LiteralRows>),
 }
 
 /// `FOR KEY SHARE OF a, b NOWAIT`
@@ -102,6 +105,12 @@ pub struct Inference {
 impl Clauses {
     pub(crate) fn new(clauses: BTreeMap<Location, Clause>) -> Clauses {
         Clauses(Arc::new(clauses))
+    }
+
+    /// Adds a clause while the statement is being parsed.
+    pub(crate) fn record(&mut self, at: Location, clause: Clause) {
+        let clauses = Arc::get_mut(&mut self.0).expect("the clauses are not shared yet");
+        clauses.insert(at, clause);
     }
 
     fn at(&self, span: Span) -> Option<&Clause> {
@@ -181,6 +190,14 @@ impl Clauses {
             return None;
         };
         Some(inference)
+    }
+
+    /// If there are such rows, the tree has only the first of them.
+    pub fn literal_rows(&self, insert: &Insert) -> Option<&LiteralRows> {
+        let Clause::LiteralRows(rows) = self.0.get(&insert.insert_token.0.span.end)? else {
+            return None;
+        };
+        Some(rows)
     }
 
     /// The subscripts of a target of SET: `j['a'][0] = value`.

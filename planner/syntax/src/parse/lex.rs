@@ -22,6 +22,14 @@ pub(crate) struct Source<'s> {
 /// The tokens of a text without white space and comments, with escapes decoded. The column of a
 /// span counts characters from the start of the text.
 pub(super) fn tokenize(sql: &str) -> Result<(Source<'_>, Vec<TokenWithSpan>), SqlError> {
+    tokenize_without(sql, 0..0)
+}
+
+/// As [`tokenize`], without the tokens in these bytes.
+pub(super) fn tokenize_without(
+    sql: &str,
+    mut skipped: Range<usize>,
+) -> Result<(Source<'_>, Vec<TokenWithSpan>), SqlError> {
     let (is_ascii, lines) = (sql.is_ascii(), sql.matches('\n').count());
     let offsets = lines + if is_ascii { 0 } else { sql.len() };
     // Vectors double as they grow.
@@ -38,17 +46,18 @@ pub(super) fn tokenize(sql: &str) -> Result<(Source<'_>, Vec<TokenWithSpan>), Sq
         bytes,
         token_ends: vec![],
     };
-    let mut line_starts = vec![0u64];
-    for (i, c) in sql.chars().enumerate() {
-        if c == '\n' {
-            line_starts.push(i as u64 + 1);
-        }
-    }
+    let breaks = sql.match_indices('\n');
+    let breaks = breaks.map(|(byte, _)| source.characters_before(byte + 1));
+    let line_starts = Vec::from_iter(std::iter::once(0).chain(breaks));
     let mut tokens = vec![];
     // Characters that have been read.
     let mut read = 0;
     loop {
-        let rest = &sql[source.bytes_of(read + 1, u64::MAX)];
+        let mut rest = source.bytes_of(read + 1, u64::MAX);
+        if !skipped.is_empty() {
+            rest.end = skipped.start.max(rest.start);
+        }
+        let rest = &sql[rest];
         let first_line = line_starts.partition_point(|start| *start <= read) - 1;
         let absolute = |location: Location| -> Location {
             match location.line {
@@ -69,7 +78,13 @@ pub(super) fn tokenize(sql: &str) -> Result<(Source<'_>, Vec<TokenWithSpan>), Sq
                     token: plain_word(t.token),
                 }
             });
-        let Err(error) = tokenized else { break };
+        let Err(error) = tokenized else {
+            if skipped.is_empty() {
+                break;
+            }
+            read = source.characters_before(std::mem::take(&mut skipped).end);
+            continue;
+        };
         let start = absolute(error.location);
         let rest = &sql[source.bytes_of(start.column, u64::MAX)];
         let Some(string) = escape::escaped_string(rest, start.column as usize)? else {
@@ -188,6 +203,13 @@ fn is_significant(token: &&TokenWithSpan) -> bool {
 impl<'s> Source<'s> {
     pub(super) fn text(&self) -> &'s str {
         self.text
+    }
+
+    fn characters_before(&self, byte: usize) -> u64 {
+        match self.bytes.is_empty() {
+            true => byte as u64,
+            false => self.bytes.partition_point(|start| *start < byte) as u64,
+        }
     }
 
     /// Bytes of the characters `start..end` (from 1).

@@ -447,7 +447,7 @@ fn expression(text: &str) -> Parse<Parsed> {
 
 /// The only statement of a text.
 fn one(text: &str) -> Parse<Parsed> {
-    let mut parsed = parse_statements(text)?;
+    let mut parsed = parse_statements(text, 0..0)?;
     match (parsed.len(), parsed.pop()) {
         (1, Some(only)) => Ok(only),
         _ => Err(SqlError::syntax(Some(";"))),
