@@ -35,7 +35,7 @@ pub(super) struct Extent {
     lookahead: Lookahead,
     /// The columns that say which value of the order a row reaches, on either side.
     reaches: Vec<usize>,
-    /// Those of them whose rows a slice needs as its context.
+    /// The reaches whose rows a slice needs as its context.
     context_reaches: Vec<usize>,
     has_peers: bool,
     order_key: Vec<ColumnOrder>,

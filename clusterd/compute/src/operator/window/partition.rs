@@ -2,7 +2,7 @@
 
 use super::Phase;
 use super::order::{Ordered, compare_rows, compare_with};
-use super::sliding::Frames;
+use super::sliding::SlidingFrames;
 use crate::data::packed::{Entry, List, difference};
 use crate::data::types::*;
 use crate::operator::outputs::Changes;
@@ -24,7 +24,7 @@ pub(super) struct Partition {
     /// until they have been retracted.
     pub rows: SortedRows,
     pub prefixes: Prefixes,
-    pub frames: Frames,
+    pub frames: SlidingFrames,
     /// The rows whose count has changed since they were computed. `None`: any row may have, and
     /// checkpoints mean nothing.
     pub changed: Option<BTreeSet<Rc<Ordered>>>,
@@ -101,7 +101,7 @@ impl Partition {
     /// Forgets which rows are up to date.
     pub fn stop_tracking(&mut self) {
         self.horizon = None;
-        self.frames = Frames::default();
+        self.frames = SlidingFrames::default();
         if let Some(changed) = self.changed.take() {
             free(changed);
         }

@@ -39,30 +39,30 @@ pub(super) fn applies(expr: &WindowExpr) -> bool {
         && bounds.iter().any(reaches)
         && bounds.iter().all(is_finite)
         && expr.args.len() == 1
-        && matches!(&expr.func, WindowFunc::Aggregate(func) if Values::new(func).is_some())
+        && matches!(&expr.func, WindowFunc::Aggregate(func) if FrameValues::new(func).is_some())
 }
 
 /// The frames of one partition, in the order of [`Shape::sliding`]. There are none until one is needed.
 #[derive(Default)]
-pub(super) struct Frames(Vec<Frame>);
+pub(super) struct SlidingFrames(Vec<Frame>);
 
 struct Frame {
     start: Edge,
     end: Edge,
-    /// Those of the rows before the end, less those of the rows before the start.
-    values: Values,
+    /// The arguments of the rows between the edges.
+    values: FrameValues,
 }
 
 /// The start of a span. It stays valid if its row is deleted.
 type Edge = Bound<Rc<Ordered>>;
 
-enum Values {
+enum FrameValues {
     Sums(FrameSums),
     /// For `min` and `max`: rows of one column.
     Sorted(SortedRows),
 }
 
-impl Frames {
+impl SlidingFrames {
     /// Follows the change of a row's count.
     pub fn update(&mut self, shape: &Shape, row: &Ordered, diff: WideDiff) {
         let Some(diff) = diff.count().ok().filter(|diff| *diff != Diff::MIN) else {
@@ -87,7 +87,7 @@ impl Frames {
     ) -> Result<Option<Row>, SqlError> {
         let functions = || shape.sliding.iter().map(|n| &shape.plan.functions[*n]);
         for (i, expr) in functions().enumerate() {
-            let wanted = Wanted {
+            let wanted = WantedFrame {
                 shape,
                 expr,
                 reader,
@@ -110,8 +110,8 @@ impl Frames {
         let bytes = |frame: &Frame| {
             let edges = [&frame.start, &frame.end].into_iter().filter_map(row_of);
             let values = match &frame.values {
-                Values::Sums(sums) => sums.heap_bytes(),
-                Values::Sorted(values) => values.heap_bytes(),
+                FrameValues::Sums(sums) => sums.heap_bytes(),
+                FrameValues::Sorted(values) => values.heap_bytes(),
             };
             size_of::<Frame>() + edges.map(|row| shared_bytes(row)).sum::<usize>() + values
         };
@@ -120,13 +120,13 @@ impl Frames {
 }
 
 /// The frame of one function for one row.
-struct Wanted<'a> {
+struct WantedFrame<'a> {
     shape: &'a Shape,
     expr: &'a WindowExpr,
     reader: &'a Row,
 }
 
-impl Wanted<'_> {
+impl WantedFrame<'_> {
     fn is_before_start(&self, row: RowRef<'_>) -> bool {
         self.compare(row, &self.expr.frame.start).is_lt()
     }
@@ -157,7 +157,7 @@ impl Wanted<'_> {
         Frame {
             end: start.clone(),
             start,
-            values: Values::new(aggregate(self.expr)).expect("the function slides"),
+            values: FrameValues::new(aggregate(self.expr)).expect("the function slides"),
         }
     }
 }
@@ -166,7 +166,7 @@ impl Frame {
     /// False if the steps end before.
     fn move_to(
         &mut self,
-        wanted: &Wanted<'_>,
+        wanted: &WantedFrame<'_>,
         rows: &SortedRows,
         steps: &mut usize,
     ) -> Result<bool, SqlError> {
@@ -209,7 +209,7 @@ impl Frame {
         steps: &mut usize,
     ) -> Result<Datum<'a>, SqlError> {
         match (&self.values, aggregate(expr)) {
-            (Values::Sums(sums), func) => {
+            (FrameValues::Sums(sums), func) => {
                 let entries = std::iter::once_with(|| rows.after(start_of(rows, &self.start)));
                 let mut values = entries.flatten().flat_map(|entry| {
                     *steps = steps.saturating_sub(1);
@@ -218,7 +218,7 @@ impl Frame {
                 });
                 sums.value(func, &mut values, arena)
             }
-            (Values::Sorted(values), func) => {
+            (FrameValues::Sorted(values), func) => {
                 let best = match func {
                     AggregateFunc::Min(_) => values.iter().next().map(|entry| entry.row),
                     _ => values.last(),
@@ -262,22 +262,22 @@ fn move_edge(
     Ok(is_over)
 }
 
-impl Values {
-    fn new(func: &AggregateFunc) -> Option<Values> {
+impl FrameValues {
+    fn new(func: &AggregateFunc) -> Option<FrameValues> {
         match func {
             AggregateFunc::Min(_) | AggregateFunc::Max(_) => {
-                Some(Values::Sorted(SortedRows::default()))
+                Some(FrameValues::Sorted(SortedRows::default()))
             }
-            _ => FrameSums::new(func).map(Values::Sums),
+            _ => FrameSums::new(func).map(FrameValues::Sums),
         }
     }
 
     fn add(&mut self, expr: &WindowExpr, row: RowRef<'_>, diff: Diff) {
         let (func, value) = (aggregate(expr), argument(expr, row));
         match self {
-            Values::Sums(sums) => sums.add(func, value, diff),
-            Values::Sorted(_) if value.is_null() => {}
-            Values::Sorted(values) => {
+            FrameValues::Sums(sums) => sums.add(func, value, diff),
+            FrameValues::Sorted(_) if value.is_null() => {}
+            FrameValues::Sorted(values) => {
                 let order = |other: RowRef<'_>| func.compare(other.column(0), value);
                 values.add(Row::pack_slice(&[value]).as_ref(), diff.into(), &order);
             }

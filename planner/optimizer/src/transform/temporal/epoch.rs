@@ -45,7 +45,7 @@ pub(super) fn compare_timestamps(e: &mut ScalarExpr, zone: Zone) {
 
 fn solved(comparison: &ScalarExpr, zone: Zone) -> Option<ScalarExpr> {
     let (number, op, value) = sides(comparison)?;
-    let chain = Chain::of(number, zone)?;
+    let chain = EpochNumber::of(number, zone)?;
     let is_above = |is_strict| chain.is_above(number, value, is_strict, true);
     let is_not_above = |is_strict| chain.is_above(number, value, is_strict, false);
     Some(match op.name() {
@@ -60,7 +60,7 @@ fn solved(comparison: &ScalarExpr, zone: Zone) -> Option<ScalarExpr> {
 }
 
 /// A number that is computed from the time.
-struct Chain {
+struct EpochNumber {
     /// A timestamp in UTC. The first step gets its seconds since 1970.
     time: ScalarExpr,
     steps: Vec<Step>,
@@ -94,22 +94,22 @@ struct Threshold {
     is_short: bool,
 }
 
-impl Chain {
+impl EpochNumber {
     /// `None` if the expression is not made of steps that can be inverted.
-    fn of(e: &ScalarExpr, zone: Zone) -> Option<Chain> {
+    fn of(e: &ScalarExpr, zone: Zone) -> Option<EpochNumber> {
         let ScalarExpr::Call { func, args, ty, .. } = unwidened(e) else {
             return None;
         };
         if args.iter().filter(|a| a.contains_mz_now()).count() != 1 {
             return None;
         }
-        let inner = |e| Chain::of(e, zone);
+        let inner = |e| EpochNumber::of(e, zone);
         let operand = |e: &ScalarExpr| cast_to_numeric(e.clone(), ty);
         let is_timed = ScalarExpr::contains_mz_now;
         Some(match (func.name(), args.as_slice()) {
             (name, [field, time]) if name.starts_with("extract_") => {
                 let is_epoch = DateField::parse(as_text(field)?)? == DateField::Epoch;
-                is_epoch.then(|| Chain::seconds_of(time, zone))??
+                is_epoch.then(|| EpochNumber::seconds_of(time, zone))??
             }
             ("decimal_add" | "int4pl" | "int8pl", [x, n] | [n, x]) if is_timed(x) => {
                 inner(x)?.then(Step::Add(operand(n)?))
@@ -143,13 +143,13 @@ impl Chain {
     }
 
     /// The seconds of a date, a timestamp, or the difference of two timestamps.
-    fn seconds_of(e: &ScalarExpr, zone: Zone) -> Option<Chain> {
+    fn seconds_of(e: &ScalarExpr, zone: Zone) -> Option<EpochNumber> {
         let ty = type_of_timed(e)?;
         if matches!(
             ty,
             SqlType::Date | SqlType::Timestamp(_) | SqlType::TimestampTz(_)
         ) {
-            return Some(Chain {
+            return Some(EpochNumber {
                 time: zone.timestamp_of(e.clone(), ty),
                 steps: vec![],
             });
@@ -161,7 +161,7 @@ impl Chain {
         };
         let value = zone.timestamp_of(value.clone(), type_of_timed(time)?);
         let seconds = numeric_call("extract_timestamp", vec![text("epoch"), value]);
-        let since = Chain::seconds_of(time, zone)?.then(Step::Add(negated(seconds)));
+        let since = EpochNumber::seconds_of(time, zone)?.then(Step::Add(negated(seconds)));
         Some(if is_subtracted {
             since.then(Step::Negate)
         } else {
@@ -169,12 +169,12 @@ impl Chain {
         })
     }
 
-    fn then(mut self, step: Step) -> Chain {
+    fn then(mut self, step: Step) -> EpochNumber {
         self.steps.push(step);
         self
     }
 
-    fn rounded(self, rounding: Rounding) -> Option<Chain> {
+    fn rounded(self, rounding: Rounding) -> Option<EpochNumber> {
         let rounds = |step: &&Step| matches!(step, Step::Round(_));
         (self.steps.iter().filter(rounds).count() < ROUNDINGS_MAX)
             .then(|| self.then(Step::Round(rounding)))
