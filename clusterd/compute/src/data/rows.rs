@@ -299,7 +299,11 @@ impl<I: Item> Container<I> {
 
     #[inline(always)]
     pub fn prefixed(&self, index: usize) -> PrefixedBytes<'_> {
-        let (start, end) = self.ends.bounds(index);
+        self.between(self.ends.bounds(index))
+    }
+
+    #[inline(always)]
+    fn between(&self, (start, end): (usize, usize)) -> PrefixedBytes<'_> {
         // The bytes of the next rows let a short one be read as one word.
         let prefix = prefix(&self.bytes[start..], end - start);
         let bytes = &self.bytes[start..end];
@@ -335,6 +339,38 @@ impl<I: Item> Container<I> {
     #[inline]
     pub fn search(&self, range: Range<usize>, row: PrefixedBytes<'_>) -> usize {
         partition_point(range, |index| self.prefixed(index).compare(row).is_lt())
+    }
+
+    /// As [`Container::search`] for each of some rows. A single search of a large container waits for the
+    /// memory twice in each step. Here several take their steps together, so that those waits overlap.
+    pub fn search_each(
+        &self,
+        range: Range<usize>,
+        rows: &[PrefixedBytes<'_>],
+        found: &mut [usize],
+    ) {
+        const LANES: usize = 32;
+        found.fill(range.start);
+        if range.is_empty() {
+            return;
+        }
+        for (rows, found) in rows.chunks(LANES).zip(found.chunks_mut(LANES)) {
+            // Each result is at most `left` behind its lane's index.
+            let (mut left, mut probes) = (range.len(), [(0, 0); LANES]);
+            let probes = &mut probes[..rows.len()];
+            while left > 0 {
+                let step = left.div_ceil(2);
+                for (probe, at) in probes.iter_mut().zip(&*found) {
+                    *probe = self.ends.bounds(at + step - 1);
+                }
+                let first_byte = |(start, _): &(usize, usize)| self.bytes.get(*start).copied();
+                std::hint::black_box(probes.iter().filter_map(first_byte).fold(0, |a, b| a | b));
+                for ((probe, row), at) in probes.iter().zip(rows).zip(&mut *found) {
+                    *at += step * usize::from(self.between(*probe).compare(*row).is_lt());
+                }
+                left -= step;
+            }
+        }
     }
 
     /// Gives back spare room: see [`trim`].
@@ -473,6 +509,24 @@ mod tests {
                     let found = container.seek(start..end, PrefixedBytes::new(row.as_bytes()));
                     assert_eq!(found, at.clamp(start, end), "{row:?} in {start}..{end}");
                 }
+            }
+        }
+    }
+
+    #[test]
+    fn rows_are_found_together_where_each_is_found_alone() {
+        let rows = Vec::from_iter((0..70).map(|n| Row::pack_slice(&[Datum::Int32(n)])));
+        let mut container = RowContainer::default();
+        let mut sorted = Vec::from_iter(rows.iter().step_by(2));
+        sorted.sort();
+        sorted.into_iter().for_each(|row| container.push_own(row));
+        let sought = Vec::from_iter(rows.iter().map(|row| PrefixedBytes::new(row.as_bytes())));
+        for start in 0..container.len() {
+            for end in start..=container.len() {
+                let mut found = vec![0; sought.len()];
+                container.search_each(start..end, &sought, &mut found);
+                let alone = sought.iter().map(|row| container.search(start..end, *row));
+                assert_eq!(found, Vec::from_iter(alone), "{start}..{end}");
             }
         }
     }

@@ -262,7 +262,7 @@ impl Walk {
             if !*is_at_key {
                 let key = change.key(changes);
                 if cursor.key(batches) < Some(key) {
-                    cursor.open_from(batches, key);
+                    cursor.open_listed(batches, &changes.keys, change.key_index());
                 }
                 match cursor.key(batches) {
                     Some(found) if found == key => {

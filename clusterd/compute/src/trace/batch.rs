@@ -305,6 +305,12 @@ pub struct SortedCursor {
     val: usize,
 }
 
+impl SortedCursor {
+    pub fn key_index(&self) -> usize {
+        self.key
+    }
+}
+
 impl Cursor for SortedCursor {
     type Storage = RowBatch;
     type Key<'a> = KeyRef<'a>;

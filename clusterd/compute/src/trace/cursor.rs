@@ -5,7 +5,7 @@
 
 use super::RowBatch;
 use crate::data::key::KeyRef;
-use crate::data::rows::{PrefixedBytes, RowContainer};
+use crate::data::rows::{KeyContainer, PrefixedBytes, RowContainer};
 use crate::data::types::{T, WideDiff};
 use differential_dataflow::trace::implementations::BatchContainer;
 use repr::RowRef;
@@ -21,6 +21,47 @@ pub struct MergingCursor {
     open: Vec<OpenKey>,
     /// The number of unread values in all of these batches.
     values_left: usize,
+    /// For `open_listed`: the indexes of the keys that have been located, and their places.
+    ahead: (Range<usize>, LocatedKeys),
+}
+
+/// The places of some keys in those batches in which they lie far apart, with the numbers of the batches.
+#[derive(Default)]
+pub struct LocatedKeys(Vec<(usize, Vec<usize>)>);
+
+impl LocatedKeys {
+    /// Fewer searches hardly overlap.
+    const KEYS_MIN: usize = 4;
+    /// Keys that are closer together are found sooner one after the other.
+    const DISTANCE_MIN: usize = 8;
+
+    /// The keys must ascend.
+    pub fn new<'a>(batches: &[RowBatch], keys: impl Iterator<Item = KeyRef<'a>>) -> LocatedKeys {
+        let keys = keys.map(|key| PrefixedBytes::new(key.as_bytes()));
+        let keys = SmallVec::<_, { Self::KEYS_MIN }>::from_iter(keys);
+        if keys.len() < Self::KEYS_MIN {
+            return LocatedKeys::default();
+        }
+        let is_sparse = |range: &Range<usize>| range.len() >= Self::DISTANCE_MIN * keys.len();
+        let locate = |(number, batch): (usize, &RowBatch)| {
+            let all = Some(0..batch.keys.len()).filter(is_sparse)?;
+            let mut ends = [0; 2];
+            (batch.keys).search_each(all, &[keys[0], keys[keys.len() - 1]], &mut ends);
+            let range = Some(ends[0]..ends[1]).filter(is_sparse)?;
+            let mut places = vec![0; keys.len()];
+            batch.keys.search_each(range, &keys, &mut places);
+            Some((number, places))
+        };
+        LocatedKeys(batches.iter().enumerate().filter_map(locate).collect())
+    }
+
+    /// Moves the position in each batch up to that of a key.
+    #[inline]
+    fn raise(&self, positions: &mut [usize], number: usize) {
+        for (batch, places) in &self.0 {
+            positions[*batch] = places[number].max(positions[*batch]);
+        }
+    }
 }
 
 struct OpenKey {
@@ -36,6 +77,7 @@ impl MergingCursor {
             next_keys: smallvec::from_elem(0, batches.len()),
             open: vec![],
             values_left: 0,
+            ahead: Default::default(),
         }
     }
 
@@ -60,6 +102,33 @@ impl MergingCursor {
     #[inline]
     pub fn has_values(&self) -> bool {
         self.values_left > 0
+    }
+
+    /// The index of the open key in the first batch that has it.
+    #[inline]
+    pub fn key_index(&self) -> Option<usize> {
+        self.open.first().map(|open| open.key)
+    }
+
+    /// Skips the keys before the one with this number. Afterwards, `open_at` finds that one at once.
+    #[inline]
+    pub fn skip_to(&mut self, located: &LocatedKeys, number: usize) {
+        located.raise(&mut self.next_keys, number);
+    }
+
+    /// As `open_from`, for a key of a list whose next keys will be opened, too. Each call must get the
+    /// same list.
+    #[inline]
+    pub fn open_listed(&mut self, batches: &[RowBatch], list: &KeyContainer, index: usize) {
+        const LOCATED_KEYS: usize = 128;
+        if !self.ahead.0.contains(&index) {
+            let next = index..list.len().min(index + LOCATED_KEYS);
+            let keys = next.clone().map(|at| list.index(at));
+            self.ahead = (next, LocatedKeys::new(batches, keys));
+        }
+        let (indexes, located) = &self.ahead;
+        located.raise(&mut self.next_keys, index - indexes.start);
+        self.open_from(batches, list.index(index));
     }
 
     /// Skips all lesser keys, and opens this one if it exists and has not been opened before.

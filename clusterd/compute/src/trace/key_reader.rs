@@ -2,7 +2,7 @@
 
 use super::RowBatch;
 use super::chunks::Chunks;
-use super::cursor::MergingCursor;
+use super::cursor::{LocatedKeys, MergingCursor};
 use crate::data::key::KeyRef;
 use crate::data::ordered;
 use crate::data::rows::{PrefixedBytes, partition_point};
@@ -18,6 +18,7 @@ pub struct KeyReader {
     chunks: Chunks,
     chunk: Vec<RowBatch>,
     cursor: MergingCursor,
+    located: LocatedKeys,
     /// The updates of the value that was read last.
     updates: Vec<(T, WideDiff)>,
 }
@@ -28,8 +29,25 @@ impl KeyReader {
             chunks,
             chunk: vec![],
             cursor: MergingCursor::new(&[]),
+            located: LocatedKeys::default(),
             updates: vec![],
         }
+    }
+
+    /// Before any read: searches batches in memory for all keys that will be read, which is faster than
+    /// for one after the other. The keys must ascend.
+    pub fn locate<'a>(&mut self, keys: impl Iterator<Item = KeyRef<'a>>) {
+        if let Chunks::InMemory(_) = self.chunks
+            && self.next_chunk() == Ok(true)
+        {
+            self.located = LocatedKeys::new(&self.chunk, keys);
+        }
+    }
+
+    /// Skips the keys before the one with this number among those of [`KeyReader::locate`].
+    #[inline]
+    pub fn skip_to(&mut self, number: usize) {
+        self.cursor.skip_to(&self.located, number);
     }
 
     /// Skips the keys before `from`. Returns the next key that has not been read to its end, and the

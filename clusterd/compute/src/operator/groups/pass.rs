@@ -43,6 +43,8 @@ pub struct Pass<L: GroupLogic> {
     changes: KeyReader,
     /// The rows that the listed groups had before the changes.
     stored: KeyReader,
+    /// The number of listed groups that have been loaded from `stored`.
+    loaded_groups: usize,
     listed: VecDeque<Group<L>>,
     /// The state of the first listed group, unless that came from the cache.
     loaded: L::State,
@@ -91,6 +93,7 @@ impl<L: GroupLogic> Pass<L> {
             times,
             changes: KeyReader::new(changes),
             stored: KeyReader::new(Chunks::Done),
+            loaded_groups: 0,
             listed: VecDeque::new(),
             loaded: L::State::default(),
             later: vec![],
@@ -180,7 +183,7 @@ impl<L: GroupLogic> Pass<L> {
                 }
             }));
         let uncached = self.listed.iter().filter(|group| group.cached.is_none());
-        let keys = uncached.map(|group| group.key.clone());
+        let keys = uncached.clone().map(|group| group.key.clone());
         self.stored = groups.trace.read(|| match groups.logic.new_heads() {
             Some((sections, rows)) => Selection::Heads {
                 keys: keys.collect(),
@@ -189,6 +192,8 @@ impl<L: GroupLogic> Pass<L> {
             },
             None => Selection::Keys(keys.collect()),
         });
+        self.stored.locate(uncached.map(|group| group.key.as_ref()));
+        self.loaded_groups = 0;
         Ok(true)
     }
 
@@ -250,7 +255,9 @@ impl<L: GroupLogic> Pass<L> {
                     L::heads(state).iter_mut().for_each(Head::expect_deletions);
                     needs_more::<L>(state, row)
                 };
+                self.stored.skip_to(self.loaded_groups);
                 if self.stored.read_sections(key.as_ref(), steps, load)? {
+                    self.loaded_groups += 1;
                     *phase = Phase::Settling;
                 }
             }

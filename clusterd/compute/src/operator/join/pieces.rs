@@ -153,8 +153,8 @@ impl Walk {
             };
             out.effort += KEY_EFFORT;
             match left_key.cmp(&right_key) {
-                std::cmp::Ordering::Less => left.seek_key(right_key),
-                std::cmp::Ordering::Greater => right.seek_key(left_key),
+                std::cmp::Ordering::Less => left.seek_key_of(&right),
+                std::cmp::Ordering::Greater => right.seek_key_of(&left),
                 std::cmp::Ordering::Equal => {
                     let key = left_key.decode(&mut self.key);
                     if !(matching.skip_null_keys && super::has_null(key)) {

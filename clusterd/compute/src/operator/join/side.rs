@@ -63,10 +63,15 @@ impl<'a> SideReader<'a> {
         self.cursor.open_next(self.batches);
     }
 
-    /// Moves on to a key that is greater than the current one, or else to its successor.
+    /// Moves on to the other side's key, which must be greater than the current one, or else to its
+    /// successor.
     #[inline]
-    pub fn seek_key(&mut self, key: KeyRef<'_>) {
-        self.cursor.open_from(self.batches, key);
+    pub fn seek_key_of(&mut self, other: &SideReader<'_>) {
+        if let ([batch], Some(index)) = (other.batches, other.cursor.key_index()) {
+            self.cursor.open_listed(self.batches, &batch.keys, index);
+        } else if let Some(key) = other.key() {
+            self.cursor.open_from(self.batches, key);
+        }
     }
 
     pub fn rewind_values(&mut self) {
