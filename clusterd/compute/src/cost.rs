@@ -14,9 +14,11 @@
 //! A join with a key is reported only in the cases of `fan_out`.
 
 mod fan_out;
+mod lineage;
 
 use crate::operator::{reduce, top_k, window};
-use fan_out::{FanOut, Tables};
+use fan_out::{FanOut, JoinedRows};
+use lineage::Lineage;
 use plan::lir::{Dataflow, JoinPlan, JoinStage, Node, ReducePlan};
 use plan::mir::Id;
 use plan::numbering::Numbering;
@@ -109,26 +111,29 @@ pub fn costly_operators(dataflow: &Dataflow, keys: UniqueKeys<'_>) -> BTreeMap<u
 pub fn has_few_rows(dataflow: &Dataflow, keys: UniqueKeys<'_>) -> bool {
     let search = search(dataflow, keys);
     let mut exports = dataflow.exports.iter();
-    exports.all(|export| search.size_of(export.from, BTreeSet::new()) < Size::Many)
+    exports.all(|export| search.read(export.from, BTreeSet::new()).size < Size::Many)
 }
 
 fn search<'a>(dataflow: &'a Dataflow, keys: UniqueKeys<'a>) -> Search<'a> {
     let mut search = Search {
         numbering: Numbering::of_dataflow(dataflow),
         keys,
-        sizes: BTreeMap::new(),
+        bound: BTreeMap::new(),
         found: BTreeMap::new(),
         is_in_loop: false,
-        tables: Tables { dataflow, keys },
-        fan_outs: BTreeMap::new(),
     };
     for (id, source) in &dataflow.sources {
-        let size = search.size_of_relation(*id, constant_columns(&source.mfp));
-        search.sizes.insert(Id::Global(*id), size);
+        let rows = search.relation(*id, constant_columns(&source.mfp));
+        search
+            .bound
+            .insert(Id::Global(*id), rows.through(&source.mfp));
     }
     for (id, node) in &dataflow.objects {
-        let size = search.visit(node, None);
-        search.sizes.insert(*id, size);
+        let rows = search.visit(node, None);
+        search.bound.insert(*id, rows);
+    }
+    for export in &dataflow.exports {
+        search.report_distinct(&search.read(export.from, BTreeSet::new()));
     }
     search
 }
@@ -143,23 +148,57 @@ enum Size {
     Many,
 }
 
+/// What is known of the rows of a collection.
+#[derive(Clone)]
+struct Collection {
+    size: Size,
+    lineage: Lineage,
+    /// Of the joins whose rows it passes on.
+    fan_out: Option<FanOut>,
+    /// The number of the DISTINCT whose rows these are, if that hides a fan-out. It is not reported if only
+    /// joins read it: subqueries and outer joins have one of the planner's own.
+    costly_distinct: Option<usize>,
+}
+
+impl Collection {
+    fn of_size(size: Size) -> Collection {
+        Collection {
+            size,
+            lineage: Lineage::default(),
+            fan_out: None,
+            costly_distinct: None,
+        }
+    }
+
+    fn through(self, mfp: &Mfp) -> Collection {
+        Collection {
+            lineage: self.lineage.through(mfp),
+            ..self
+        }
+    }
+
+    /// The fan-out that groups with this key hide. If each row is a group, the result changes as much.
+    fn fan_out_into(&self, group_key: &[ScalarExpr]) -> Option<FanOut> {
+        self.fan_out
+            .filter(|_| self.lineage.repeats(group_key) != Some(false))
+    }
+}
+
 struct Search<'a> {
     numbering: Numbering,
     keys: UniqueKeys<'a>,
-    sizes: BTreeMap<Id, Size>,
+    bound: BTreeMap<Id, Collection>,
     found: BTreeMap<usize, Cost>,
     /// The operators of a recursion compute a group from all its rows.
     is_in_loop: bool,
-    tables: Tables<'a>,
-    fan_outs: BTreeMap<Id, FanOut>,
 }
 
 impl Search<'_> {
     /// `above` is the MFP that reads the node, if one does.
-    fn visit(&mut self, node: &Node, above: Option<&Mfp>) -> Size {
+    fn visit(&mut self, node: &Node, above: Option<&Mfp>) -> Collection {
         match node {
-            Node::Constant { .. } => Size::Steady,
-            Node::Get { id } => self.size_of(*id, above.map(constant_columns).unwrap_or_default()),
+            Node::Constant { .. } => Collection::of_size(Size::Steady),
+            Node::Get { id } => self.read(*id, above.map(constant_columns).unwrap_or_default()),
             Node::GetArrangement {
                 id,
                 key,
@@ -170,89 +209,120 @@ impl Search<'_> {
                 if lookup.is_some() {
                     known.extend(key.iter().filter_map(ScalarExpr::as_column));
                 }
-                self.size_of(*id, known)
+                match id {
+                    // The dataflow may also read the relation as a source, with other columns.
+                    Id::Global(id) => self.relation(*id, known).through(mfp),
+                    Id::Local(_) => self.read(*id, known).through(mfp),
+                }
             }
             Node::Let { id, value, body } => {
-                let size = self.visit(value, None);
-                self.sizes.insert(Id::Local(*id), size);
-                if let Some(fan_out) = self.fan_out(value) {
-                    self.fan_outs.insert(Id::Local(*id), fan_out);
-                }
+                let rows = self.visit(value, None);
+                self.bound.insert(Id::Local(*id), rows);
                 self.visit(body, None)
             }
-            Node::Mfp { input, mfp } => self.visit(input, Some(mfp)),
-            Node::FlatMap { input, .. }
-            | Node::Negate { input }
-            | Node::Threshold { input, .. }
-            | Node::ArrangeBy { input, .. } => self.visit(input, None),
+            Node::Mfp { input, mfp } => self.visit(input, Some(mfp)).through(mfp),
+            // A function is taken to return few rows for each, so keys stay keys.
+            Node::FlatMap { input, mfp, .. } => self.visit(input, None).through(mfp),
+            Node::Threshold { input, .. } | Node::ArrangeBy { input, .. } => {
+                self.visit(input, None)
+            }
+            Node::Negate { input } => Collection::of_size(self.visit(input, None).size),
             Node::Union { inputs } => {
-                let sizes = inputs.iter().map(|input| self.visit(input, None));
-                let size = sizes.fold(Size::Steady, Size::max);
-                if inputs.iter().any(cancels_several_rows) {
-                    size.min(Size::Few)
-                } else {
-                    size
+                let all = Vec::from_iter(inputs.iter().map(|input| self.visit(input, None)));
+                let size = all
+                    .iter()
+                    .map(|rows| rows.size)
+                    .fold(Size::Steady, Size::max);
+                Collection {
+                    size: match inputs.iter().any(cancels_several_rows) {
+                        true => size.min(Size::Few),
+                        false => size,
+                    },
+                    fan_out: all.iter().find_map(|rows| rows.fan_out),
+                    costly_distinct: all.iter().find_map(|rows| rows.costly_distinct),
+                    lineage: Lineage::of_union(all.into_iter().map(|rows| rows.lineage)),
                 }
             }
             Node::Join { inputs, plan } => self.join(node, inputs, plan),
             Node::Reduce { input, plan } => {
-                let size = self.visit(input, None);
+                let rows = self.visit(input, None);
                 let reads_all = |aggregate| self.is_in_loop || reduce::reads_all_values(aggregate);
-                if size == Size::Many && plan.aggregates.iter().any(reads_all) {
+                if rows.size == Size::Many && plan.aggregates.iter().any(reads_all) {
                     self.report(node, Cost::WholeGroup);
                 }
-                match self.fan_out(input) {
-                    Some(FanOut::Dimension) => self.report(node, Cost::AggregateAboveJoin),
-                    Some(FanOut::HalfOpen) if !plan.aggregates.is_empty() => {
-                        self.report(node, Cost::AllEarlierRows)
+                self.report_distinct(&rows);
+                let mut groups = Collection::of_size(rows.size.min(groups_of(plan)));
+                match (
+                    rows.fan_out_into(&plan.group_key),
+                    plan.aggregates.is_empty(),
+                ) {
+                    (Some(FanOut::Dimension | FanOut::AllPairs), false) => {
+                        self.report(node, Cost::AggregateAboveJoin)
                     }
-                    Some(FanOut::HalfOpen | FanOut::AllPairs) | None => {}
+                    (Some(FanOut::HalfOpen), false) => self.report(node, Cost::AllEarlierRows),
+                    (Some(FanOut::Dimension), true) => {
+                        groups.costly_distinct = self.numbering.number(node)
+                    }
+                    (Some(FanOut::HalfOpen | FanOut::AllPairs), true) | (None, _) => {}
                 }
-                size.min(groups_of(plan))
+                groups
             }
             Node::TopK { input, plan } => {
-                let size = self.visit(input, None);
-                let rows = top_k::rows_read(plan);
-                let is_long = rows.is_some_and(|rows| rows > FEW_ROWS_MAX);
-                if size == Size::Many && self.is_in_loop {
+                let rows = self.visit(input, None);
+                self.report_distinct(&rows);
+                let is_long = top_k::rows_read(plan).is_some_and(|rows| rows > FEW_ROWS_MAX);
+                if rows.size == Size::Many && self.is_in_loop {
                     self.report(node, Cost::TopKInLoop);
-                } else if size == Size::Many && is_long {
+                } else if rows.size == Size::Many && is_long {
                     self.report(node, Cost::LongTopK);
                 }
-                match self.fan_out(input) {
+                let group_key = plan.group_key.iter().copied().map(ScalarExpr::Column);
+                match rows.fan_out_into(&Vec::from_iter(group_key)) {
                     Some(FanOut::HalfOpen) => self.report(node, Cost::AllEarlierRows),
-                    Some(FanOut::Dimension | FanOut::AllPairs) if !plan.group_key.is_empty() => {
+                    Some(FanOut::Dimension | FanOut::AllPairs) => {
                         self.report(node, Cost::TopKAboveJoin)
                     }
-                    Some(FanOut::Dimension | FanOut::AllPairs) | None => {}
+                    None => {}
                 }
-                if plan.group_key.is_empty() && plan.limit.is_some() && !is_long {
-                    size.min(Size::Few)
-                } else {
-                    size
+                if plan.limit.is_none() || is_long {
+                    return Collection::of_size(rows.size);
+                }
+                Collection {
+                    size: match plan.group_key.is_empty() {
+                        true => rows.size.min(Size::Few),
+                        false => rows.size,
+                    },
+                    lineage: rows.lineage.limited_by(&plan.group_key),
+                    fan_out: None,
+                    costly_distinct: None,
                 }
             }
             Node::Window { input, plan } => {
-                let size = self.visit(input, None);
-                if size == Size::Many && (self.is_in_loop || window::computes_all_rows(plan, above))
+                let rows = self.visit(input, None);
+                if rows.size == Size::Many
+                    && (self.is_in_loop || window::computes_all_rows(plan, above))
                 {
                     self.report(node, Cost::WholePartition);
                 }
-                size
+                rows
             }
             Node::Recursive { id, step, .. } => {
-                self.sizes.insert(Id::Local(*id), Size::Many);
+                self.bound
+                    .insert(Id::Local(*id), Collection::of_size(Size::Many));
                 let outside = std::mem::replace(&mut self.is_in_loop, true);
                 self.visit(step, None);
                 self.is_in_loop = outside;
-                Size::Many
+                Collection::of_size(Size::Many)
             }
         }
     }
 
-    fn join(&mut self, node: &Node, inputs: &[Node], plan: &JoinPlan) -> Size {
-        let sizes: Vec<Size> = inputs.iter().map(|input| self.visit(input, None)).collect();
-        if !sizes.iter().any(|size| *size < Size::Many) && self.tables.scans_key(inputs, plan) {
+    fn join(&mut self, node: &Node, inputs: &[Node], plan: &JoinPlan) -> Collection {
+        let all = Vec::from_iter(inputs.iter().map(|input| self.visit(input, None)));
+        let sizes = Vec::from_iter(all.iter().map(|rows| rows.size));
+        let lineages = Vec::from_iter(all.iter().map(|rows| &rows.lineage));
+        let joined = JoinedRows::of(inputs, &lineages, plan);
+        if joined.scans_key && !sizes.iter().any(|size| *size < Size::Many) {
             self.report(node, Cost::ComparisonBesideKey);
         }
         let paths = match plan {
@@ -275,44 +345,41 @@ impl Search<'_> {
                 stream = stream.max(sizes[stage.lookup]);
             }
         }
-        sizes.into_iter().fold(Size::Steady, Size::max)
-    }
-
-    /// How the joins fan out whose rows the node passes on.
-    fn fan_out(&self, node: &Node) -> Option<FanOut> {
-        match node {
-            Node::Get { id } | Node::GetArrangement { id, .. } => self.fan_outs.get(id).copied(),
-            Node::Mfp { input, .. }
-            | Node::FlatMap { input, .. }
-            | Node::ArrangeBy { input, .. } => self.fan_out(input),
-            Node::Let { body, .. } => self.fan_out(body),
-            Node::Union { inputs } => inputs.iter().find_map(|input| self.fan_out(input)),
-            Node::Join { inputs, plan } => self.tables.fan_out(inputs, plan),
-            Node::Constant { .. }
-            | Node::Negate { .. }
-            | Node::Threshold { .. }
-            | Node::Reduce { .. }
-            | Node::TopK { .. }
-            | Node::Window { .. }
-            | Node::Recursive { .. } => None,
+        Collection {
+            size: sizes.into_iter().fold(Size::Steady, Size::max),
+            lineage: joined.lineage,
+            fan_out: joined.fan_out.or(all.iter().find_map(|rows| rows.fan_out)),
+            costly_distinct: None,
         }
     }
 
-    /// The size of the rows of a collection that have given values in the `known` columns.
-    fn size_of(&self, id: Id, known: BTreeSet<usize>) -> Size {
-        match (self.sizes.get(&id), id) {
-            (Some(size), _) => *size,
-            (None, Id::Global(id)) => self.size_of_relation(id, known),
-            (None, Id::Local(_)) => Size::Many,
+    /// The rows of a collection. Their size is that of those with given values in the `known` columns.
+    fn read(&self, id: Id, known: BTreeSet<usize>) -> Collection {
+        match (self.bound.get(&id), id) {
+            (Some(rows), _) => rows.clone(),
+            (None, Id::Global(id)) => self.relation(id, known),
+            (None, Id::Local(_)) => Collection::of_size(Size::Many),
         }
     }
 
-    fn size_of_relation(&self, id: GlobalId, known: BTreeSet<usize>) -> Size {
-        let is_known = |key: &Vec<usize>| key.iter().all(|column| known.contains(column));
-        if (self.keys)(id).iter().any(is_known) {
-            Size::Few
-        } else {
-            Size::Many
+    fn relation(&self, id: GlobalId, known: BTreeSet<usize>) -> Collection {
+        let unknown = |key: Vec<usize>| &BTreeSet::from_iter(key) - &known;
+        let keys = Vec::from_iter((self.keys)(id).into_iter().map(unknown));
+        let size = match keys.iter().any(BTreeSet::is_empty) {
+            true => Size::Few,
+            false => Size::Many,
+        };
+        Collection {
+            lineage: Lineage::of_relation(keys),
+            ..Collection::of_size(size)
+        }
+    }
+
+    fn report_distinct(&mut self, rows: &Collection) {
+        if let Some(operator) = rows.costly_distinct {
+            self.found
+                .entry(operator)
+                .or_insert(Cost::AggregateAboveJoin);
         }
     }
 

@@ -6,15 +6,13 @@
 //! a join b on a.k = b.k and abs(a.x - b.x) < 1        a row reads all rows of its key
 //! ```
 //!
-//! It judges only inputs that are read from a table or a view, whose unique keys are known, and
-//! keys that are their columns. About any other it says nothing.
+//! It judges only inputs whose [`Lineage`] is known, and keys that are columns. About any other it
+//! says nothing.
 
-use super::{UniqueKeys, constant_columns};
-use plan::lir::{Dataflow, JoinPlan, JoinStage, Node};
+use super::lineage::{JoinSide, Lineage, key_column};
+use plan::lir::{JoinPlan, JoinStage, Node, RangeJoin};
 use plan::mir::Id;
 use plan::{Mfp, ScalarExpr};
-use repr::GlobalId;
-use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum FanOut {
@@ -26,135 +24,123 @@ pub enum FanOut {
     AllPairs,
 }
 
-pub struct Tables<'a> {
-    pub dataflow: &'a Dataflow,
-    pub keys: UniqueKeys<'a>,
-}
-
-/// The rows of a relation after MFPs, the first of which reads the relation.
-struct Read<'a> {
-    id: GlobalId,
-    mfps: Vec<&'a Mfp>,
-}
-
-impl Tables<'_> {
-    pub fn fan_out(&self, inputs: &[Node], plan: &JoinPlan) -> Option<FanOut> {
-        if let JoinPlan::Range(range) = plan {
-            let repeats = |i: usize| self.repeats(&inputs[i], None, &range.keys[i]) == Some(true);
-            let is_half_open = range.first.is_some() && range.second.is_none();
-            return (is_half_open && repeats(0) && repeats(1)).then_some(FanOut::HalfOpen);
-        }
-        let pairs = self.first_stages(inputs, plan);
-        // A row that has only its key cannot be renamed.
-        let has_dimension = pairs.iter().any(|(stage, repeats)| match repeats {
-            [false, true] => stage.stream_arity > stage.stream_key.len(),
-            [true, false] => stage.lookup_arity > stage.lookup_key.len(),
-            [false, false] | [true, true] => false,
-        });
-        let has_all_pairs = pairs.iter().any(|(_, repeats)| *repeats == [true; 2])
-            || self.is_correlated_beside_key(inputs, plan);
-        has_dimension
-            .then_some(FanOut::Dimension)
-            .or(has_all_pairs.then_some(FanOut::AllPairs))
-    }
-
-    /// Whether a subquery computes something for each pair of an outer row and a row with its key.
-    fn is_correlated_beside_key(&self, inputs: &[Node], plan: &JoinPlan) -> bool {
-        let JoinPlan::Linear { start, stages, .. } = plan else {
-            return false;
-        };
-        matches!(inputs[*start], Node::Get { id: Id::Local(_) })
-            && stages.first().is_some_and(|stage| {
-                (1..stage.stream_arity).contains(&stage.stream_key.len())
-                    && !stage.closure.expressions.is_empty()
-                    && self.repeats(&inputs[stage.lookup], None, &stage.lookup_key) == Some(true)
-            })
-    }
-
+/// What is known of the rows that a join produces.
+#[derive(Default)]
+pub struct JoinedRows {
+    pub lineage: Lineage,
+    pub fan_out: Option<FanOut>,
     /// Whether a comparison between the sides is checked for many pairs of one key.
-    pub fn scans_key(&self, inputs: &[Node], plan: &JoinPlan) -> bool {
-        let mut pairs = self.first_stages(inputs, plan).into_iter();
-        pairs.any(|(stage, repeats)| repeats == [true; 2] && compares_sides(stage))
-    }
+    pub scans_key: bool,
+}
 
-    /// The stages with a key that join two inputs, and whether the key repeats in each.
-    fn first_stages<'p>(
-        &self,
-        inputs: &[Node],
-        plan: &'p JoinPlan,
-    ) -> Vec<(&'p JoinStage, [bool; 2])> {
-        let paths = match plan {
+impl JoinedRows {
+    pub fn of(inputs: &[Node], lineages: &[&Lineage], plan: &JoinPlan) -> JoinedRows {
+        let mut joined = JoinedRows::default();
+        match plan {
+            JoinPlan::Range(range) => joined.follow_range(lineages, range),
             JoinPlan::Linear {
                 start,
                 initial,
                 stages,
-            } => vec![(*start, initial, stages)],
-            JoinPlan::Delta { paths } => paths
-                .iter()
-                .map(|p| (p.source, &p.initial, &p.stages))
-                .collect(),
-            JoinPlan::Range(_) => vec![],
-        };
-        let judged = paths.into_iter().filter_map(|(start, initial, stages)| {
-            let stage = stages.first().filter(|s| !s.stream_key.is_empty())?;
-            let stream = self.repeats(&inputs[start], Some(initial), &stage.stream_key)?;
-            let lookup = self.repeats(&inputs[stage.lookup], None, &stage.lookup_key)?;
-            Some((stage, [stream, lookup]))
+            } => {
+                joined.follow_path(lineages, *start, initial, stages);
+                if is_correlated_beside_key(&inputs[*start], lineages, stages) {
+                    joined.fan_out.get_or_insert(FanOut::AllPairs);
+                }
+            }
+            JoinPlan::Delta { paths } => {
+                for path in paths {
+                    joined.follow_path(lineages, path.source, &path.initial, &path.stages);
+                }
+            }
+        }
+        joined
+    }
+
+    fn follow_range(&mut self, lineages: &[&Lineage], range: &RangeJoin) {
+        let repeats = |i: usize| lineages[i].repeats(&range.keys[i]) == Some(true);
+        let is_half_open = range.first.is_some() && range.second.is_none();
+        self.fan_out = (is_half_open && repeats(0) && repeats(1)).then_some(FanOut::HalfOpen);
+        let sides = [0, 1].map(|i| JoinSide {
+            lineage: lineages[i],
+            arity: range.arities[i],
+            key: &range.keys[i],
         });
-        judged.collect()
+        if range.keys.iter().all(|key| !key.is_empty()) && has_dimension(&sides, &range.closure) {
+            self.fan_out = Some(FanOut::Dimension);
+        }
+        self.lineage = Lineage::of_join(sides).through(&range.closure);
     }
 
-    /// Whether several rows of the input, after `then`, may agree in the key.
-    fn repeats(&self, input: &Node, then: Option<&Mfp>, key: &[ScalarExpr]) -> Option<bool> {
-        let Read { id, mfps } = self.read(input)?;
-        let mut known: BTreeSet<usize> = key
+    fn follow_path(
+        &mut self,
+        inputs: &[&Lineage],
+        start: usize,
+        initial: &Mfp,
+        stages: &[JoinStage],
+    ) {
+        let mut stream = inputs[start].clone().through(initial);
+        for stage in stages {
+            let sides = [
+                JoinSide {
+                    lineage: &stream,
+                    arity: stage.stream_arity,
+                    key: &stage.stream_key,
+                },
+                JoinSide {
+                    lineage: inputs[stage.lookup],
+                    arity: stage.lookup_arity,
+                    key: &stage.lookup_key,
+                },
+            ];
+            if !stage.stream_key.is_empty() {
+                self.judge(stage, &sides);
+            }
+            stream = Lineage::of_join(sides).through(&stage.closure);
+        }
+        self.lineage = stream;
+    }
+
+    fn judge(&mut self, stage: &JoinStage, sides: &[JoinSide<'_>; 2]) {
+        let repeats = |side: &JoinSide<'_>| side.lineage.repeats(side.key) == Some(true);
+        if sides.iter().all(repeats) {
+            self.fan_out.get_or_insert(FanOut::AllPairs);
+            self.scans_key |= compares_sides(stage);
+        } else if has_dimension(sides, &stage.closure) {
+            self.fan_out = Some(FanOut::Dimension);
+        }
+    }
+}
+
+/// Whether many rows of one side refer to the same row of the other. If only the key of that row is
+/// read, no update of it changes the joined rows.
+fn has_dimension(sides: &[JoinSide<'_>; 2], closure: &Mfp) -> bool {
+    let (dimension, start) = match sides.each_ref().map(|side| side.lineage.repeats(side.key)) {
+        [Some(false), Some(true)] => (&sides[0], 0),
+        [Some(true), Some(false)] => (&sides[1], sides[0].arity),
+        [_, _] => return false,
+    };
+    let is_key = |column| {
+        dimension
+            .key
             .iter()
-            .map(ScalarExpr::as_column)
-            .collect::<Option<_>>()?;
-        for mfp in then.into_iter().chain(mfps.into_iter().rev()) {
-            let source = |c: &usize| {
-                mfp.projection
-                    .get(*c)
-                    .copied()
-                    .filter(|c| *c < mfp.input_arity)
-            };
-            known = known.iter().map(source).collect::<Option<_>>()?;
-            known.extend(constant_columns(mfp));
-        }
-        let is_known = |key: &Vec<usize>| key.iter().all(|c| known.contains(c));
-        Some(!(self.keys)(id).iter().any(is_known))
-    }
+            .any(|key| key_column(key) == Some(column))
+    };
+    let read = closure
+        .demand()
+        .into_iter()
+        .filter_map(|c| c.checked_sub(start));
+    read.filter(|c| *c < dimension.arity).any(|c| !is_key(c))
+}
 
-    fn read<'n>(&'n self, node: &'n Node) -> Option<Read<'n>> {
-        if let Node::ArrangeBy { input, .. } = node {
-            return self.read(input);
-        }
-        if let Node::Mfp { input, mfp } = node {
-            let mut read = self.read(input)?;
-            read.mfps.push(mfp);
-            return Some(read);
-        }
-        if let Node::GetArrangement {
-            id: Id::Global(id),
-            lookup: None,
-            mfp,
-            ..
-        } = node
-        {
-            return Some(Read {
-                id: *id,
-                mfps: vec![mfp],
-            });
-        }
-        let Node::Get { id: Id::Global(id) } = node else {
-            return None;
-        };
-        let source = self.dataflow.sources.get(id).map(|source| &source.mfp);
-        Some(Read {
-            id: *id,
-            mfps: source.into_iter().collect(),
+/// Whether a subquery computes something for each pair of an outer row and a row with its key.
+fn is_correlated_beside_key(start: &Node, inputs: &[&Lineage], stages: &[JoinStage]) -> bool {
+    matches!(start, Node::Get { id: Id::Local(_) })
+        && stages.first().is_some_and(|stage| {
+            (1..stage.stream_arity).contains(&stage.stream_key.len())
+                && !stage.closure.expressions.is_empty()
+                && inputs[stage.lookup].repeats(&stage.lookup_key) == Some(true)
         })
-    }
 }
 
 fn compares_sides(stage: &JoinStage) -> bool {
