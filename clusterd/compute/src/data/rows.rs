@@ -363,6 +363,7 @@ impl<I: Item> Container<I> {
                 for (probe, at) in probes.iter_mut().zip(&*found) {
                     *probe = self.ends.bounds(at + step - 1);
                 }
+                // These loads only bring the items into the cache, without a branch between them.
                 let first_byte = |(start, _): &(usize, usize)| self.bytes.get(*start).copied();
                 std::hint::black_box(probes.iter().filter_map(first_byte).fold(0, |a, b| a | b));
                 for ((probe, row), at) in probes.iter().zip(rows).zip(&mut *found) {

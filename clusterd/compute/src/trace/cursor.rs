@@ -21,8 +21,9 @@ pub struct MergingCursor {
     open: Vec<OpenKey>,
     /// The number of unread values in all of these batches.
     values_left: usize,
-    /// For `open_listed`: the indexes of the keys that have been located, and their places.
-    ahead: (Range<usize>, LocatedKeys),
+    /// For `open_listed`: the indexes in the list of the keys in `located`.
+    listed: Range<usize>,
+    located: LocatedKeys,
 }
 
 /// The places of some keys in those batches in which they lie far apart, with the numbers of the batches.
@@ -77,7 +78,8 @@ impl MergingCursor {
             next_keys: smallvec::from_elem(0, batches.len()),
             open: vec![],
             values_left: 0,
-            ahead: Default::default(),
+            listed: 0..0,
+            located: LocatedKeys::default(),
         }
     }
 
@@ -121,13 +123,12 @@ impl MergingCursor {
     #[inline]
     pub fn open_listed(&mut self, batches: &[RowBatch], list: &KeyContainer, index: usize) {
         const LOCATED_KEYS: usize = 128;
-        if !self.ahead.0.contains(&index) {
-            let next = index..list.len().min(index + LOCATED_KEYS);
-            let keys = next.clone().map(|at| list.index(at));
-            self.ahead = (next, LocatedKeys::new(batches, keys));
+        if !self.listed.contains(&index) {
+            self.listed = index..list.len().min(index + LOCATED_KEYS);
+            self.located = LocatedKeys::new(batches, self.listed.clone().map(|at| list.index(at)));
         }
-        let (indexes, located) = &self.ahead;
-        located.raise(&mut self.next_keys, index - indexes.start);
+        self.located
+            .raise(&mut self.next_keys, index - self.listed.start);
         self.open_from(batches, list.index(index));
     }
 

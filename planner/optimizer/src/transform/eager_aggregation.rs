@@ -82,7 +82,7 @@ fn rewrite(node: &Mir, next: &mut u64, pays: fn(&Partial) -> bool) -> Option<Mir
     }
     let mut bindings = vec![];
     let mut input = hoist((**input).clone(), &mut bindings);
-    let best = |input: &Mir, local: u64| {
+    let best = |input: &Mir, local: u64, pays: &dyn Fn(&Partial) -> bool| {
         let attempt = |(source, column): (Id, Option<usize>)| {
             let mut partial = Partial::new(source, local);
             let reduce = over_partial(input, column, group_key, aggregates, &mut partial)?;
@@ -92,9 +92,17 @@ fn rewrite(node: &Mir, next: &mut u64, pays: fn(&Partial) -> bool) -> Option<Mir
         attempts.min_by_key(|(partial, _)| partial.key_count())
     };
     let mut local = *next;
-    let (partial, reduce) = best(&input, local).or_else(|| {
+    let (partial, reduce) = best(&input, local, &pays).or_else(|| {
+        let known = bindings.len();
         bind_join_inputs(&mut input, &mut bindings, &mut local);
-        (local > *next).then(|| best(&input, local))?
+        let has_large_groups = |partial: &Partial| {
+            let bound = bindings[known..]
+                .iter()
+                .filter(|(id, _)| Id::Local(*id) == partial.source);
+            let mut branches = bound.flat_map(|(_, value)| keys_of_branches(value));
+            branches.any(|keys| partial.groups_many_of(&keys))
+        };
+        (local > *next).then(|| best(&input, local, &|of| pays(of) && has_large_groups(of)))?
     })?;
     bindings.push((local, partial.reduce()?));
     *next = local + 1;
@@ -117,6 +125,26 @@ fn bind_join_inputs(mir: &mut Mir, bindings: &mut Vec<(u64, Mir)>, next: &mut u6
             }
         }
         _ => {}
+    }
+}
+
+/// For each branch of a union, the sets of columns in which few of its rows agree. A table function is
+/// taken to return few rows for each.
+fn keys_of_branches(mir: &Mir) -> Vec<Vec<Vec<usize>>> {
+    match mir {
+        Mir::Union { inputs } => inputs.iter().flat_map(keys_of_branches).collect(),
+        Mir::Map { input, .. } | Mir::Filter { input, .. } | Mir::FlatMap { input, .. } => {
+            keys_of_branches(input)
+        }
+        Mir::Project { input, outputs } => {
+            let place = |column| outputs.iter().position(|output| *output == column);
+            let projected = |key: Vec<usize>| key.into_iter().map(place).collect();
+            let branches = keys_of_branches(input).into_iter();
+            branches
+                .map(|keys| keys.into_iter().filter_map(projected).collect())
+                .collect()
+        }
+        _ => vec![mir.keys()],
     }
 }
 

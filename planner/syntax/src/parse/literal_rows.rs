@@ -35,7 +35,8 @@ static CASTS: [(&str, SqlType); 8] = [
     ("text", SqlType::Text),
 ];
 
-/// As [`parse`], for statements that are only planned, together with their clauses.
+/// As [`parse`], but the tree of an INSERT may have only the first of its rows. So a statement must not be
+/// printed, nor planned without its clauses.
 pub fn parse_for_planning(sql: &str) -> Result<Vec<Parsed>, SqlError> {
     match with_literal_rows(sql) {
         Some(parsed) => Ok(parsed),

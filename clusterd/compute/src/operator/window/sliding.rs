@@ -245,10 +245,10 @@ fn move_edge(
         true => (&mut rows.after(position), 1),
         false => (&mut rows.before(position), -1),
     };
-    let (mut last, mut is_over) = (None, true);
+    let (mut last, mut has_arrived) = (None, true);
     for entry in entries.take_while(|entry| is_before(entry.row) == is_forward) {
-        is_over = take_step(steps);
-        if !is_over {
+        if !take_step(steps) {
+            has_arrived = false;
             break;
         }
         passed(entry.row, sign * entry.count.count()?);
@@ -259,7 +259,7 @@ fn move_edge(
         Some(last) => *edge = Bound::Included(last),
         None => {}
     }
-    Ok(is_over)
+    Ok(has_arrived)
 }
 
 impl FrameValues {

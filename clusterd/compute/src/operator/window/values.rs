@@ -23,9 +23,9 @@ pub(super) struct Computation {
     /// The values of the copies of the next row, as far as they have been computed.
     values: Vec<(Row, Diff)>,
     /// For each position that is still to be computed, the values of the sliding functions.
-    slid: VecDeque<Row>,
-    /// The positions that are not in `slid` yet.
-    unslid: Range<usize>,
+    frame_values: VecDeque<Row>,
+    /// The positions that are not in `frame_values` yet.
+    pending_positions: Range<usize>,
 }
 
 impl Computation {
@@ -33,8 +33,8 @@ impl Computation {
         let bound = |row: &Option<_>| row.clone().map_or(Bound::Unbounded, Bound::Included);
         let slides = slice.coverage == Coverage::Changes && !shape.sliding.is_empty();
         Box::new(Computation {
-            slid: VecDeque::new(),
-            unslid: if slides { slice.targets.clone() } else { 0..0 },
+            frame_values: VecDeque::new(),
+            pending_positions: if slides { slice.targets.clone() } else { 0..0 },
             rest: (bound(&slice.first), bound(&slice.last)),
             slice,
             evaluation,
@@ -43,7 +43,7 @@ impl Computation {
     }
 
     pub fn heap_bytes(&self) -> usize {
-        self.slice.heap_bytes + self.slid.capacity() * size_of::<Row>()
+        self.slice.heap_bytes + self.frame_values.capacity() * size_of::<Row>()
     }
 
     /// Computes the values of each target and emits what has changed; false if the steps end
@@ -58,16 +58,16 @@ impl Computation {
         steps: &mut usize,
     ) -> Result<bool, SqlError> {
         let Partition { rows, frames, .. } = state;
-        while !self.unslid.is_empty() {
+        while !self.pending_positions.is_empty() {
             if *steps == 0 {
                 return Ok(false);
             }
-            let reader = self.slice.row_at(self.unslid.start);
+            let reader = self.slice.row_at(self.pending_positions.start);
             let Some(values) = guarded(|| frames.values_for(shape, rows, reader, steps))? else {
                 return Ok(false);
             };
-            self.slid.push_back(values);
-            self.unslid.start += 1;
+            self.frame_values.push_back(values);
+            self.pending_positions.start += 1;
             *steps = steps.saturating_sub(1);
         }
         let mut is_over = Ok(true);
@@ -105,7 +105,7 @@ impl Computation {
         for _ in done..copies {
             packer.clear();
             let mut known = SmallVec::<_, 8>::new();
-            if let Some(values) = self.slid.front() {
+            if let Some(values) = self.frame_values.front() {
                 known.resize(shape.plan.functions.len(), None);
                 for (number, value) in shape.sliding.iter().zip(values.iter()) {
                     known[*number] = Some(value);
@@ -119,7 +119,7 @@ impl Computation {
                 return Ok(false);
             }
             drop(known);
-            self.slid.pop_front();
+            self.frame_values.pop_front();
             match self.values.last_mut() {
                 Some((last, copies)) if last.as_ref() == packer.as_row_ref() => *copies += 1,
                 Some(_) | None => self.values.push((packer.finish_row(), 1)),

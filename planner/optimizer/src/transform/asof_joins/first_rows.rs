@@ -11,7 +11,7 @@ use repr::Datum;
 /// The most rows that may be wanted for a left row. A new right row changes that many ranges.
 const ROWS_MAX: u16 = 1000;
 
-/// The columns of the terms mean nothing.
+/// The sorted expressions with their directions. [`ColumnOrder::column`] is not used.
 type Order = Vec<(ScalarExpr, ColumnOrder)>;
 
 /// The input rows that a TopK or a Reduce needs.

@@ -132,6 +132,11 @@ impl Partial {
     /// Groups have one row if the keys include a unique key. If they include all of it but a small
     /// integer, that is taken to number the few lines of a document.
     pub fn may_have_large_groups(&self) -> bool {
+        (self.rows.as_ref()).is_some_and(|rows| self.groups_many_of(&rows.keys()))
+    }
+
+    /// As `may_have_large_groups`, for those rows of the source that have these unique keys.
+    pub fn groups_many_of(&self, unique_keys: &[Vec<usize>]) -> bool {
         let Some(rows) = &self.rows else { return false };
         let types = rows.types();
         let is_grouped = |c: &usize| {
@@ -147,6 +152,6 @@ impl Partial {
             key.is_empty()
                 || (key.iter().any(is_grouped) && key.iter().all(|c| is_grouped(c) || is_number(c)))
         };
-        !rows.keys().iter().any(leaves_few)
+        !unique_keys.iter().any(leaves_few)
     }
 }

@@ -27,7 +27,7 @@ use plan::ScalarExpr;
 use planner::mir::expr;
 use repr::time::calendar::{TIMESTAMP_MAX, TIMESTAMP_MIN};
 use repr::time::{DateField, UNIX_TO_PG_EPOCH_USECS, USECS_PER_DAY, USECS_PER_SEC};
-use repr::{Datum, Numeric, PgTimestamp, SqlType};
+use repr::{Numeric, PgTimestamp, SqlType};
 
 /// Steps of one chain that round. Each may double the size of the threshold.
 const ROUNDINGS_MAX: usize = 3;
@@ -41,6 +41,18 @@ pub(super) fn compare_timestamps(e: &mut ScalarExpr, zone: Zone) {
             *part = solved;
         }
     });
+}
+
+/// The advice for seconds since 1970 that have not been rewritten, if the expression is such.
+pub(super) fn hint(e: &ScalarExpr) -> Option<&'static str> {
+    let (name, [field, _]) = parts(e)? else {
+        return None;
+    };
+    let takes_field = name.starts_with("extract_") || name.contains("_part");
+    (takes_field && DateField::parse(as_text(field)?)? == DateField::Epoch).then_some(
+        "Compare extract(epoch) with an integer or a numeric, not with a float. Multiply it only by a \
+         power of ten, and round a quotient or compare it with a constant.",
+    )
 }
 
 fn solved(comparison: &ScalarExpr, zone: Zone) -> Option<ScalarExpr> {
@@ -109,7 +121,9 @@ impl EpochNumber {
         Some(match (func.name(), args.as_slice()) {
             (name, [field, time]) if name.starts_with("extract_") => {
                 let is_epoch = DateField::parse(as_text(field)?)? == DateField::Epoch;
-                is_epoch.then(|| EpochNumber::seconds_of(time, zone))??
+                // The result repeats the argument, so nested comparisons would multiply.
+                (is_epoch && !compares_time(time))
+                    .then(|| EpochNumber::seconds_of(time, zone))??
             }
             ("decimal_add" | "int4pl" | "int8pl", [x, n] | [n, x]) if is_timed(x) => {
                 inner(x)?.then(Step::Add(operand(n)?))
@@ -191,7 +205,7 @@ impl EpochNumber {
         let ty = type_of_timed(number)?;
         let limit = cast_to_numeric(value.clone(), ty)?;
         let mut threshold = Threshold {
-            is_short: !matches!(ty, SqlType::Numeric(_)) || is_integer(value),
+            is_short: !matches!(ty, SqlType::Numeric(_)) || is_short(value),
             value: limit.clone(),
             is_strict,
         };
@@ -234,7 +248,7 @@ impl Step {
     fn invert(&self, of: Threshold) -> Option<Threshold> {
         Some(match self {
             Step::Add(operand) => Threshold {
-                is_short: of.is_short && is_integer(operand),
+                is_short: of.is_short && is_short(operand),
                 value: numeric_call("decimal_sub", vec![of.value, operand.clone()]),
                 ..of
             },
@@ -324,16 +338,26 @@ fn type_of_timed(e: &ScalarExpr) -> Option<&SqlType> {
     }
 }
 
-fn divisor(e: &ScalarExpr) -> Option<Numeric> {
-    as_number(e).filter(|n| is_integer(e) && *n > Numeric::from(0))
+fn compares_time(e: &ScalarExpr) -> bool {
+    let is_condition = matches!(
+        e,
+        ScalarExpr::Call {
+            ty: SqlType::Bool,
+            ..
+        }
+    );
+    is_condition && e.contains_mz_now() || e.children().into_iter().any(compares_time)
 }
 
-/// Whether a numeric is known to be an integer.
-fn is_integer(e: &ScalarExpr) -> bool {
-    match (e.as_literal(), parts(e)) {
-        (Some(Datum::Numeric(n)), _) => n.scale() == 0,
-        (Some(_), _) => as_number(e).is_some(),
-        (None, Some(("numeric_uminus", [inner]))) => is_integer(inner),
+fn divisor(e: &ScalarExpr) -> Option<Numeric> {
+    as_number(e).filter(|n| n.is_integral() && *n > Numeric::from(0))
+}
+
+/// Whether a number is known to be a whole number of millionths.
+fn is_short(e: &ScalarExpr) -> bool {
+    match (as_number(e), parts(e)) {
+        (Some(n), _) => n.min_scale() <= 6,
+        (None, Some(("numeric_uminus", [inner]))) => is_short(inner),
         (None, _) => unwidened(e) != e,
     }
 }

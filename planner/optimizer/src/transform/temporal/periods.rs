@@ -4,12 +4,13 @@
 use super::clock::{HORIZON, mz_timestamp};
 use super::columns::{Columns, call, compare};
 use super::comparison::{self, Comparison};
-use super::{MZ_NOW, check_level, is_continuous, replace_time, unsupported};
+use super::{MZ_NOW, check_level, epoch, is_continuous, replace_time, unsupported};
 use crate::transform::Zone;
 use crate::transform::scalars::{case, or_null, place};
 use plan::{Mir, ScalarExpr, TableFunc};
 use planner::mir::boxed;
 use planner::mir::expr::{self, filtered};
+use planner::mir::level::not_yet;
 use repr::{ColumnType, Feature, Level, SqlError, SqlType, Timestamp};
 
 /// Boundaries of one operator (54001 beyond). All comparisons are evaluated again for each.
@@ -116,6 +117,12 @@ impl BoundarySearch {
         {
             check_level(self.level)?;
             return comparisons.iter().try_for_each(|e| self.visit(e));
+        }
+        if let Some(hint) = epoch::hint(e) {
+            return Err(match self.level.has(Feature::EpochComparisons) {
+                true => unsupported().with_hint(hint),
+                false => not_yet("extract(epoch) of the current time in a maintained view"),
+            });
         }
         let test = |name: &str, e: ScalarExpr| call(name, [e], SqlType::Bool);
         match e {

@@ -212,7 +212,8 @@ fn seconds_since_1970_are_solved_for_the_time() {
         ("@::int - 60", "x + n - 60"),
         ("floor((@ - n) / 60)", "floor(x / 60)"),
         ("(@ - n)::bigint / 60", "trunc(x / 60)"),
-        ("(@ - n) / 3600", "0"),
+        ("(@ - n) / 3600.0", "0"),
+        ("(@ - n) / 60", "720.5"),
     ];
     for (number, value) in numbers {
         let number = number.replace('@', "extract(epoch from now())");
@@ -344,6 +345,7 @@ fn other_conditions_are_refused() {
         "extract(hour from now()) = n",
         "date_part('epoch', now()) < n",
         "extract(epoch from now()) * 3 < n",
+        "extract(epoch from case when ts < now() then now() else tz end) < n",
         "extract(epoch from now()) / 60 < extract(epoch from ts) / 60",
         "ts::time < localtime",
         "now() = any (array[array[tz]])",
