@@ -213,7 +213,7 @@ fn seconds_since_1970_are_solved_for_the_time() {
         ("floor((@ - n) / 60)", "floor(x / 60)"),
         ("(@ - n)::bigint / 60", "trunc(x / 60)"),
         ("(@ - n) / 3600.0", "0"),
-        ("(@ - n) / 60", "720.5"),
+        ("(@ - n) / 20", "0.025"),
     ];
     for (number, value) in numbers {
         let number = number.replace('@', "extract(epoch from now())");
