@@ -8,12 +8,14 @@ mod capture;
 mod format;
 
 use crate::data::types::T;
+use crate::operator::reduce;
 use crate::trace::registry::CapturedTrace;
 pub use capture::{Capture, CaptureSink};
 use fault_injection::Bug;
 pub use format::CheckpointWriter;
 use plan::Dataflow;
 use plan::libraries::Library;
+use plan::lir::Node;
 use protocol::checkpoints::CheckpointSummary;
 use repr::GlobalId;
 use serde::{Deserialize, Serialize};
@@ -23,6 +25,16 @@ use std::collections::{BTreeMap, BTreeSet};
 /// keeps: of the number, order and layout of its traces, of sort keys, or of the worker that has a row. The
 /// golden checkpoint in `tests/data` shows such changes.
 pub const STATE_VERSION: u32 = 4;
+
+/// The hash under which a checkpoint has a plan's traces. Where only some plans keep other bytes than
+/// [`STATE_VERSION`] began with, their hash changes instead, so that all others still resume.
+fn state_hash(plan_hash: u64, dataflow: &Dataflow) -> u64 {
+    fn is_revised(node: &Node) -> bool {
+        matches!(node, Node::Reduce { plan, .. } if reduce::has_revised_traces(plan))
+            || node.children().into_iter().any(is_revised)
+    }
+    plan_hash ^ u64::from(dataflow.objects.iter().any(|(_, node)| is_revised(node)))
+}
 
 /// One process's share of a checkpoint.
 ///
@@ -62,6 +74,8 @@ pub struct CheckpointMember {
 pub enum RebuildReason {
     #[error("its plan has changed")]
     OtherPlan,
+    #[error("its checkpoint has the format of another release")]
+    OtherFormat,
     #[error("a dataflow that it imports has not resumed")]
     ImportRebuilt,
     #[error("it must be readable at an earlier time than its checkpoint is")]
@@ -136,13 +150,17 @@ impl Resumption {
         dataflow: &Dataflow,
     ) -> Option<Result<(), RebuildReason>> {
         let state = self.checkpoint.dataflows.get(&id)?;
-        let is_same = (state.hash == hash || Bug::CheckpointOfOtherPlan.is_active())
+        let is_same = (state.hash == state_hash(hash, dataflow)
+            || Bug::CheckpointOfOtherPlan.is_active())
             && dataflow.indexes.keys().eq(&state.imports);
         let has_imports = state
             .imports
             .iter()
             .all(|import| self.resumed.contains(import));
         Some(match &state.since {
+            _ if !is_same && state.hash == hash && hash != state_hash(hash, dataflow) => {
+                Err(RebuildReason::OtherFormat)
+            }
             _ if !is_same => Err(RebuildReason::OtherPlan),
             _ if !has_imports => Err(RebuildReason::ImportRebuilt),
             Err(reason) => Err(RebuildReason::Unusable(reason.clone())),

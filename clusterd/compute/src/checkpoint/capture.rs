@@ -57,7 +57,7 @@ impl Capture {
             .dataflows
             .entry(id)
             .or_insert_with(|| DataflowState {
-                hash,
+                hash: super::state_hash(hash, plan),
                 imports: plan.indexes.keys().copied().collect(),
                 since: Ok(since),
                 libraries: libraries::used_by(plan)

@@ -4,7 +4,7 @@
 //! only a cache: large groups keep theirs while there is memory, and the others are loaded for each
 //! change. Changes are sorted until the frontier has passed them, and then applied group by group, each
 //! in order of time (see `pass`). So a build holds one group at a time. A logic that needs only the first
-//! rows of a group holds only those (see `head`).
+//! rows of a group, or those at some positions, holds only those (see `head` and `pages`).
 //!
 //! ```text
 //! trace      changes                     state of k                       trace afterwards
@@ -16,6 +16,7 @@
 
 mod cache;
 mod head;
+mod pages;
 mod pass;
 mod refill;
 mod table;
@@ -34,10 +35,23 @@ use crate::trace::footprint::Footprint;
 use crate::trace::resources::Resources;
 use cache::GroupCache;
 pub use head::Head;
+pub use pages::Pages;
 use pass::Pass;
 use repr::{Row, RowRef};
 use std::rc::Rc;
 use timely::dataflow::operators::generic::builder_rc::OperatorBuilder;
+
+/// The sections (see `ordered`) of a state that has only some rows of its group.
+#[derive(Clone, Copy)]
+pub struct Sections {
+    /// The number of the first sections, which have heads.
+    pub heads: usize,
+    /// The rows for which each new head is made. That is one at least, because a head gets its spare rows only
+    /// after the first has been loaded.
+    pub head_rows: usize,
+    /// Whether sections with pages follow. All their rows are counted when a state is loaded.
+    pub has_pages: bool,
+}
 
 /// The state of a group and how it changes. The output must follow from the group's rows alone.
 pub trait GroupLogic: 'static {
@@ -76,21 +90,28 @@ pub trait GroupLogic: 'static {
         true
     }
 
-    /// The heads of a state that has only some rows of its group: one for each section (see `ordered`).
-    fn heads(_state: &mut Self::State) -> &mut [Head] {
-        &mut []
+    /// `None` if states have all rows of their groups.
+    fn sections(&self) -> Option<Sections> {
+        None
     }
 
-    /// If states have heads: their number, and the rows for which each new one is made. That is one
-    /// at least, because a head gets its spare rows only after the first has been loaded.
-    fn new_heads(&self) -> Option<(usize, usize)> {
-        None
+    /// One for each of the first sections.
+    fn heads(_state: &mut Self::State) -> &mut [Head] {
+        &mut []
     }
 
     /// The number of rows that each head needs for the output.
     fn rows_needed(&self, _key: &Row) -> usize {
         usize::MAX
     }
+
+    /// One for each section that follows those with heads.
+    fn pages(_state: &mut Self::State) -> &mut [Pages] {
+        &mut []
+    }
+
+    /// Moves the cursors of the pages to the rows that the output needs.
+    fn move_cursors(&self, _state: &mut Self::State) {}
 
     /// If one row can stand for many, the trace has only the `summary` of each group.
     fn combiner(&self) -> Option<NewCombiner> {

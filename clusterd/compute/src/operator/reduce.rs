@@ -20,8 +20,8 @@
 //! ```
 //!
 //! Counters must not be used where a deletion cannot be undone by subtraction: after the minimum is
-//! deleted, the next value is needed. Min, max and DISTINCT keep their values in further operators
-//! (see `stages`). With percentiles or lists, a group keeps all values beside the counters of the other
+//! deleted, the next value is needed. Min, max, percentiles and DISTINCT keep their values in further
+//! operators (see `stages`). With a mode or a list, a group keeps all values beside the counters of the other
 //! aggregates, and nothing is summed before the exchange (see `sets`).
 
 mod distinct;
@@ -29,6 +29,7 @@ mod extremes;
 mod list_limit;
 mod local_sums;
 mod repeats;
+mod sections;
 mod sets;
 mod stages;
 mod statistics;
@@ -45,7 +46,7 @@ use crate::operator::subexpressions::shared;
 use crate::trace::batch::NewCombiner;
 use crate::trace::footprint::{Footprint, NegativeCounter};
 use plan::lir::ReducePlan;
-use plan::{Mfp, ScalarExpr};
+use plan::{AggregateExpr, AggregateFunc, Mfp, ScalarExpr};
 use repr::{Row, RowPacker, RowRef, SqlError, SqlState};
 use stages::Stages;
 
@@ -71,6 +72,12 @@ pub fn reduce<'s>(
     }
     let (oks, errs) = sets::reduce(keyed.remove(0), plan, footprint, name);
     (oks, vec![errs])
+}
+
+/// Whether the traces of a reduction differ from those that release 0.4.0 keeps for it.
+pub fn has_revised_traces(plan: &ReducePlan) -> bool {
+    let is_statistic = |of: &AggregateExpr| matches!(of.func, AggregateFunc::OrderStatistic(..));
+    plan.aggregates.iter().any(is_statistic) && Stages::of(plan).is_some()
 }
 
 /// Maintains the groups, given the changes from local sums.

@@ -269,6 +269,25 @@ impl SortedRows {
         Some(row)
     }
 
+    /// Takes away the later half of the leaves. With more than `LEAF_ENTRIES_MAX` rows, both halves have some.
+    pub fn split_off_half(&mut self) -> SortedRows {
+        let mut leaves = Vec::from_iter(std::mem::take(&mut self.sections).into_iter().flatten());
+        let later = leaves.split_off(leaves.len() / 2);
+        *self = SortedRows::of_leaves(leaves);
+        SortedRows::of_leaves(later)
+    }
+
+    fn of_leaves(mut leaves: Vec<PackedList>) -> SortedRows {
+        leaves.shrink_to_fit();
+        SortedRows {
+            len: leaves.iter().map(|leaf| leaf.list().count()).sum(),
+            bytes: section_bytes(&leaves)
+                + leaves.iter().map(PackedList::heap_bytes).sum::<usize>(),
+            sections: Vec::from_iter((!leaves.is_empty()).then_some(leaves)),
+            hint: Hint::Back,
+        }
+    }
+
     /// Gives new children to the entries from a position on. `visit` writes them, or returns false
     /// to leave this entry and all later ones as they are.
     pub fn rewrite(

@@ -23,7 +23,7 @@ use crate::data::ordered::{self, OrderKey};
 use crate::data::packed::{Entry, ListBuilder, PackedList, difference};
 use crate::data::types::*;
 use crate::operator::channel::KeyedRows;
-use crate::operator::groups::{GroupLogic, Head, maintain};
+use crate::operator::groups::{GroupLogic, Head, Sections, maintain};
 use crate::operator::keying::{Keyer, Keying};
 use crate::operator::outputs::Changes;
 use crate::operator::reduce::compose;
@@ -307,8 +307,12 @@ impl GroupLogic for TopK {
         state.head.as_mut_slice()
     }
 
-    fn new_heads(&self) -> Option<(usize, usize)> {
-        Some((1, self.head_rows))
+    fn sections(&self) -> Option<Sections> {
+        Some(Sections {
+            heads: 1,
+            head_rows: self.head_rows,
+            has_pages: false,
+        })
     }
 
     /// One row at least, because only a group that exists has the error of its limit.

@@ -30,11 +30,13 @@ pub enum Selection {
     /// Ascending, and without duplicates.
     Keys(Arc<[Key]>),
     KeysOf(RowBatch),
-    /// As `Keys`, but of each section (see `ordered`) only the first values that have not been deleted.
+    /// As `Keys`, but of the first sections (see `ordered`) only the first values that have not been deleted.
     Heads {
         keys: Arc<[Key]>,
         sections: usize,
         values: usize,
+        /// These are read whole.
+        has_further_sections: bool,
     },
     ValuesFrom(Key, Row),
 }
@@ -150,6 +152,7 @@ impl ChunkReader {
                     keys,
                     sections,
                     values,
+                    has_further_sections,
                 } = &self.selection
                 else {
                     continue;
@@ -164,10 +167,10 @@ impl ChunkReader {
                     section,
                     before + usize::from(total(row.updates) != WideDiff::ZERO),
                 );
-                if self.head.1 < *values {
+                if self.head.1 < *values || section >= *sections {
                     continue;
                 }
-                if section + 1 < *sections {
+                if section + 1 < *sections || *has_further_sections {
                     let (key, next) = (
                         keys[self.next_key - 1].as_ref(),
                         ordered::section_start(section + 1),

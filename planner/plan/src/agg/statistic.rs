@@ -62,6 +62,16 @@ impl Statistic {
         value.filter(|value| matches!(self, Statistic::Nth { .. }) || !value.is_null())
     }
 
+    /// For each sort key of an argument: whether it descends, and whether its NULLs come last.
+    pub fn key_directions(&self) -> impl Iterator<Item = (bool, bool)> {
+        let order = match self {
+            Statistic::Nth { order, .. } => order.as_bytes(),
+            Statistic::Percentile(_) | Statistic::Mode { .. } => &[],
+        };
+        let codes = order.as_chunks().0.iter();
+        codes.map(|[direction, nulls]| (*direction == b'd', *nulls != b'f'))
+    }
+
     /// Compares two arguments by their sort keys. Where it sees no difference, they are in the
     /// order of `array_agg`.
     pub fn compare_keys(&self, left: Datum<'_>, right: Datum<'_>) -> Ordering {

@@ -155,10 +155,11 @@ impl<L: GroupLogic> Pass<L> {
             return Ok(false);
         };
         // Heads are quick to load, so they are cached only when their group changes.
-        let uncached_rows_max = groups
-            .logic
-            .new_heads()
-            .map_or(UNCACHED_NEW_ROWS_MAX, |_| usize::MAX);
+        let sections = groups.logic.sections();
+        let uncached_rows_max = match sections {
+            Some(sections) if !sections.has_pages => usize::MAX,
+            Some(_) | None => UNCACHED_NEW_ROWS_MAX,
+        };
         // The chunks of one batch are single batches.
         let (keys, mut packer) = (&chunk[0].keys, RowPacker::new());
         let start = keys.search(0..keys.len(), PrefixedBytes::new(first.as_bytes()));
@@ -184,11 +185,12 @@ impl<L: GroupLogic> Pass<L> {
             }));
         let uncached = self.listed.iter().filter(|group| group.cached.is_none());
         let keys = uncached.clone().map(|group| group.key.clone());
-        self.stored = groups.trace.read(|| match groups.logic.new_heads() {
-            Some((sections, rows)) => Selection::Heads {
+        self.stored = groups.trace.read(|| match sections {
+            Some(sections) => Selection::Heads {
                 keys: keys.collect(),
-                sections,
-                values: Head::rows_to_load(rows),
+                sections: sections.heads,
+                values: Head::rows_to_load(sections.head_rows),
+                has_further_sections: sections.has_pages,
             },
             None => Selection::Keys(keys.collect()),
         });
@@ -222,20 +224,16 @@ impl<L: GroupLogic> Pass<L> {
             trace,
             ..
         } = groups;
-        if logic.new_heads().is_some() && matches!(phase, Phase::Settling | Phase::Emitting) {
+        if logic.sections().is_some() && matches!(phase, Phase::Settling | Phase::Emitting) {
             let changes = matches!(phase, Phase::Emitting).then_some(&self.batch);
             let rows = GroupRows {
                 key,
+                columns,
                 trace,
                 changes,
                 time: *time,
             };
-            if !self.refill.resume_work(
-                L::heads(state),
-                || logic.rows_needed(columns),
-                &rows,
-                steps,
-            )? {
+            if !self.refill.resume_work(logic, state, &rows, steps)? {
                 return Ok(());
             }
         }
@@ -351,7 +349,7 @@ impl<L: GroupLogic> Pass<L> {
 #[inline]
 fn needs_more<L: GroupLogic>(state: &mut L::State, row: RowRef<'_>) -> bool {
     let heads = L::heads(state);
-    heads.is_empty() || !heads[ordered::section(row)].ignores(row)
+    heads.is_empty() || (heads.get(ordered::section(row))).is_none_or(|head| !head.ignores(row))
 }
 
 /// See `UNCACHED_ROWS_MAX`. A row without columns is only a count, and weighs nothing.

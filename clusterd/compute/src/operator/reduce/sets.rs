@@ -1,4 +1,4 @@
-//! Groups that are loaded whole: those with order statistics or lists, and all in a loop.
+//! Groups that are loaded whole: those with a mode or a list, and all in a loop.
 //!
 //! A value is kept with its multiplicity, and is removed when that reaches zero. So the aggregate
 //! can be computed again after any deletion. An accumulable aggregate with DISTINCT adds a value to its
@@ -15,14 +15,14 @@
 //! ```
 
 use super::list_limit::limit_lists;
-use super::statistics::{Frequencies, Ranking};
+use super::statistics::{Frequencies, Ranked, order_record, sort_alike};
 use super::values::{Values, datum};
 use super::{GroupOutput, LastOutput, compose, negative_group};
-use crate::data::ordered;
+use crate::data::ordered::{self, OrderKey};
 use crate::data::types::*;
 use crate::operator::accum::{Accum, AccumPlan};
 use crate::operator::channel::KeyedRows;
-use crate::operator::groups::{GroupLogic, maintain};
+use crate::operator::groups::{GroupLogic, Pages, maintain};
 use crate::operator::keying::Keying;
 use crate::operator::outputs::Changes;
 use crate::operator::presorting::presorted;
@@ -93,6 +93,7 @@ fn new_logic(plan: &ReducePlan, footprint: &Footprint) -> Sets {
     Sets {
         parts: parts.collect(),
         is_presorted: false,
+        buffers: Buffers::default(),
         output: GroupOutput::new(plan),
         negative_counter: footprint.negative_counter(),
         list_bytes_max: if footprint.is_of_query() {
@@ -106,8 +107,12 @@ fn new_logic(plan: &ReducePlan, footprint: &Footprint) -> Sets {
 /// Whether the aggregate needs all values of a group in memory.
 pub fn keeps_all_values(aggregate: &AggregateExpr) -> bool {
     match Part::new(aggregate, &[]) {
-        Part::Ranked { .. } | Part::Mode(_) | Part::List(_) => true,
-        Part::Count | Part::Sum(_) | Part::Distinct(_) | Part::Extreme { .. } => false,
+        Part::Mode(_) | Part::List(_) => true,
+        Part::Count
+        | Part::Sum(_)
+        | Part::Distinct(_)
+        | Part::Extreme { .. }
+        | Part::Ranked { .. } => false,
     }
 }
 
@@ -130,10 +135,9 @@ enum Part {
     },
     /// A percentile, or the value at a place.
     Ranked {
-        statistic: Statistic,
+        ranked: Ranked,
         /// The aggregate that has the sorted records: this one, or an earlier one.
-        ranking: usize,
-        is_shared: bool,
+        holder: usize,
     },
     Mode(Statistic),
     List(AggregateExpr),
@@ -158,11 +162,10 @@ impl Part {
                 Part::Mode(mode.clone())
             }
             (AggregateFunc::OrderStatistic(statistic, _), false) => {
-                let shared = earlier.iter().position(|e| sort_alike(e, aggregate));
+                let alike = (0..earlier.len()).filter(|at| sort_alike(&earlier[*at], aggregate));
                 Part::Ranked {
-                    statistic: statistic.clone(),
-                    ranking: shared.unwrap_or(earlier.len()),
-                    is_shared: shared.is_some(),
+                    ranked: Ranked::new(statistic, alike.clone().count()),
+                    holder: alike.min().unwrap_or(earlier.len()),
                 }
             }
             (func, distinct) if func.kind() == ReductionKind::Accumulable => {
@@ -186,7 +189,7 @@ impl Part {
                 AggregateState::Distinct(Values::default(), Box::new(part.state()))
             }
             Part::Extreme { .. } => AggregateState::Extremes(Values::default()),
-            Part::Ranked { .. } => AggregateState::Ranking(Ranking::default()),
+            Part::Ranked { .. } => AggregateState::Ranking(Box::new(Pages::in_memory())),
             Part::Mode(_) => AggregateState::Frequencies(Frequencies::default()),
             Part::List(_) => AggregateState::List(Values::default(), 0),
         }
@@ -200,16 +203,23 @@ impl Part {
         value: RowRef<'_>,
         diff: WideDiff,
         bytes: &mut usize,
+        buffers: &mut Buffers,
     ) {
         if value.starts_with_null() && !matches!(self, Part::List(_)) {
             return;
         }
         *bytes -= kept.heap_bytes();
-        self.keep(kept, value, diff);
+        self.keep(kept, value, diff, buffers);
         *bytes += kept.heap_bytes();
     }
 
-    fn keep(&self, kept: &mut AggregateState, value: RowRef<'_>, diff: WideDiff) {
+    fn keep(
+        &self,
+        kept: &mut AggregateState,
+        value: RowRef<'_>,
+        diff: WideDiff,
+        buffers: &mut Buffers,
+    ) {
         match (self, kept) {
             (Part::List(_), AggregateState::List(values, bytes)) => {
                 let before = values.len();
@@ -219,24 +229,21 @@ impl Part {
             (Part::List(_), AggregateState::TooMuch) => {}
             (Part::Sum(plan), AggregateState::Sum(accum)) => add(plan, accum, datum(value), diff),
             (Part::Count, AggregateState::Count(count)) => *count += diff,
-            (Part::Distinct(part), AggregateState::Distinct(values, kept)) => {
-                values.change_distinct(value, diff, |value, diff| part.keep(kept, value, diff))
-            }
+            (Part::Distinct(part), AggregateState::Distinct(values, kept)) => values
+                .change_distinct(value, diff, |value, diff| {
+                    part.keep(kept, value, diff, buffers)
+                }),
             (Part::Extreme { shared, .. }, AggregateState::Extremes(extremes)) => {
                 if shared.is_none() {
                     extremes.change(value, diff);
                 }
             }
-            (
-                Part::Ranked {
-                    statistic,
-                    is_shared,
-                    ..
-                },
-                AggregateState::Ranking(ranking),
-            ) => {
-                if !is_shared && statistic.value_in(datum(value)).is_some() {
-                    ranking.change(statistic, value, diff);
+            (Part::Ranked { ranked, .. }, AggregateState::Ranking(pages)) => {
+                let (statistic, record) = (ranked.statistic(), datum(value));
+                if !ranked.is_shared() && statistic.value_in(record).is_some() {
+                    buffers.row.clear();
+                    order_record(statistic, 0, record, &mut buffers.key, &mut buffers.row);
+                    pages.add(buffers.row.as_row_ref(), diff);
                 }
             }
             (Part::Mode(mode), AggregateState::Frequencies(frequencies)) => {
@@ -256,7 +263,7 @@ impl Part {
         packer: &mut RowPacker,
     ) -> Result<(), SqlError> {
         let holder = match self {
-            Part::Ranked { ranking, .. } => *ranking,
+            Part::Ranked { holder, .. } => *holder,
             Part::Extreme { shared, .. } => shared.unwrap_or(own),
             Part::Distinct(_) | Part::Count | Part::Sum(_) | Part::Mode(_) | Part::List(_) => own,
         };
@@ -276,8 +283,9 @@ impl Part {
                 };
                 packer.push(value.into())
             }
-            (Part::Ranked { statistic, .. }, AggregateState::Ranking(ranking)) => {
-                packer.push(ranking.value(own, statistic)?)
+            (Part::Ranked { ranked, .. }, AggregateState::Ranking(pages)) => {
+                ranked.move_cursors(pages);
+                packer.push(ranked.value(pages)?)
             }
             (Part::Mode(mode), AggregateState::Frequencies(frequencies)) => {
                 let record = frequencies.mode(*mode == Statistic::Mode { backwards: true });
@@ -298,21 +306,6 @@ impl Part {
     }
 }
 
-/// Whether two aggregates keep the same records in the same order.
-fn sort_alike(one: &AggregateExpr, other: &AggregateExpr) -> bool {
-    let (AggregateFunc::OrderStatistic(a, _), AggregateFunc::OrderStatistic(b, _)) =
-        (&one.func, &other.func)
-    else {
-        return false;
-    };
-    let is_same_order = match (a, b) {
-        (Statistic::Percentile(_), Statistic::Percentile(_)) => true,
-        (Statistic::Nth { order: a, .. }, Statistic::Nth { order: b, .. }) => a == b,
-        _ => false,
-    };
-    is_same_order && one.expr == other.expr && one.distinct == other.distinct
-}
-
 /// Adds a value to counters. Counters that are zero give their memory back.
 fn add(plan: &AccumPlan, accum: &mut Accum, value: Datum<'_>, diff: WideDiff) {
     plan.add_row(&[value], diff, accum);
@@ -325,10 +318,18 @@ struct Sets {
     parts: Vec<Part>,
     /// Whether rows arrive with order keys.
     is_presorted: bool,
+    buffers: Buffers,
     output: GroupOutput,
     negative_counter: NegativeCounter,
     /// Size in bytes beyond which a list cannot become a value any more.
     list_bytes_max: usize,
+}
+
+/// For the row that is being added to pages.
+#[derive(Default)]
+struct Buffers {
+    key: OrderKey,
+    row: RowPacker,
 }
 
 /// The limit for a query's lists: twice the maximum size of a value, because outer joins retract
@@ -349,7 +350,7 @@ enum AggregateState {
     Sum(Accum),
     Distinct(Values, Box<AggregateState>),
     Extremes(Values),
-    Ranking(Ranking),
+    Ranking(Box<Pages>),
     Frequencies(Frequencies),
     /// With the bytes used by the values.
     List(Values, usize),
@@ -366,7 +367,7 @@ impl AggregateState {
             }
             AggregateState::Extremes(extremes) => extremes.heap_bytes(),
             AggregateState::List(values, _) => values.heap_bytes(),
-            AggregateState::Ranking(ranking) => ranking.heap_bytes(),
+            AggregateState::Ranking(pages) => size_of::<Pages>() + pages.heap_bytes(),
             AggregateState::Frequencies(frequencies) => frequencies.heap_bytes(),
             AggregateState::Count(_) | AggregateState::TooMuch => 0,
         }
@@ -402,7 +403,13 @@ impl GroupLogic for Sets {
         };
         let mut args = args.iter();
         for (part, kept) in self.parts.iter().zip(&mut state.parts) {
-            part.apply(kept, args.take_packed(1), diff, &mut state.bytes);
+            part.apply(
+                kept,
+                args.take_packed(1),
+                diff,
+                &mut state.bytes,
+                &mut self.buffers,
+            );
             // The limit applies to the value that is built from the list.
             if let (Part::List(aggregate), AggregateState::List(_, bytes)) = (part, &*kept)
                 && *bytes > self.list_bytes_max
@@ -437,7 +444,7 @@ impl GroupLogic for Sets {
                 AggregateState::List(values, _) => values.is_empty(),
                 AggregateState::Extremes(extremes) => extremes.is_empty(),
                 AggregateState::Distinct(values, _) => values.is_empty(),
-                AggregateState::Ranking(ranking) => ranking.is_empty(),
+                AggregateState::Ranking(pages) => pages.is_empty(),
                 AggregateState::Frequencies(frequencies) => frequencies.is_empty(),
                 AggregateState::TooMuch => false,
             })

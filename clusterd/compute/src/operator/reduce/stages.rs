@@ -1,17 +1,17 @@
-//! Sums, DISTINCT, `min` and `max`, as stages of which none loads a whole group.
+//! Sums, DISTINCT, `min`, `max` and percentiles, as stages of which none keeps a whole group in memory.
 //!
 //! ```text
 //! rows --+--> distinct values --+
 //!        +----------------------+--> sums --+
-//!        +----------------------------------+--> extremes --> output
+//!        +----------------------------------+--> sections --> output
 //! ```
 //!
 //! Stages without aggregates are left out. In the sums, a row has NULL for each aggregate with DISTINCT,
 //! and each distinct value then replaces one of those NULLs.
 
 use super::distinct::{DistinctKeys, VALUE_COLUMNS, distinct_values, sets_of};
-use super::extremes::{EXTREMES_MAX, ExtremeKeys, is_extreme, with_extremes};
 use super::local_sums::{LocalSums, Summands};
+use super::sections::{SECTIONS_MAX, SectionKeys, has_section, with_sections};
 use super::sets::keeps_all_values;
 use super::{compose, total};
 use crate::data::types::*;
@@ -36,8 +36,8 @@ pub struct Stages<'a> {
 impl<'a> Stages<'a> {
     /// `None` if the plan loads whole groups anyway.
     pub fn of(plan: &'a ReducePlan) -> Option<Stages<'a>> {
-        let extremes = plan.aggregates.iter().filter(|of| is_extreme(of)).count();
-        if extremes > EXTREMES_MAX || plan.aggregates.iter().any(keeps_all_values) {
+        let sections = plan.aggregates.iter().filter(|of| has_section(of)).count();
+        if sections > SECTIONS_MAX || plan.aggregates.iter().any(keeps_all_values) {
             return None;
         }
         let (mut arguments, mut positions) = (vec![], vec![]);
@@ -50,7 +50,7 @@ impl<'a> Stages<'a> {
             .aggregates
             .iter()
             .zip(&positions)
-            .filter_map(|(of, at)| (of.distinct && !is_extreme(of)).then_some(*at))
+            .filter_map(|(of, at)| (of.distinct && !has_section(of)).then_some(*at))
             .collect();
         Some(Stages {
             plan,
@@ -60,7 +60,7 @@ impl<'a> Stages<'a> {
         })
     }
 
-    /// The outputs are for the sums, the distinct values and the extremes, as far as the plan has them.
+    /// The outputs are for the sums, the distinct values and the sections, as far as the plan has them.
     pub fn keying(&self, input: &Mfp) -> Keying {
         let keys = self.plan.group_key.len();
         let mut keyers: Vec<Box<dyn Keyer>> = vec![];
@@ -70,8 +70,8 @@ impl<'a> Stages<'a> {
         if !self.sets.is_empty() {
             keyers.push(Box::new(DistinctKeys::new(keys, &self.sets)));
         }
-        if self.has_extremes() {
-            keyers.push(Box::new(ExtremeKeys::new(self.plan, &self.positions)));
+        if self.has_sections() {
+            keyers.push(Box::new(SectionKeys::new(self.plan, &self.positions)));
         }
         let mfp = compose(input, &[&self.plan.group_key[..], &self.arguments].concat());
         Keying::new(
@@ -87,7 +87,7 @@ impl<'a> Stages<'a> {
         footprint: &Footprint,
         name: &str,
     ) -> (Rows<'s>, Vec<Rows<'s>>) {
-        let Some(values) = keyed.pop_if(|_| self.has_extremes()) else {
+        let Some(values) = keyed.pop_if(|_| self.has_sections()) else {
             let (oks, errs) = self.sums(keyed, self.plan.mfp.clone(), footprint, name);
             return (oks, vec![errs]);
         };
@@ -95,17 +95,17 @@ impl<'a> Stages<'a> {
             .has_sums()
             .then(|| self.sums(keyed, self.all_sums(), footprint, &format!("{name} (sums)")));
         let (sums, sum_errs) = sums.unzip();
-        let (oks, errs) = with_extremes(values, sums, self.plan, footprint, name);
+        let (oks, errs) = with_sections(values, sums, self.plan, footprint, name);
         (oks, sum_errs.into_iter().chain([errs]).collect())
     }
 
-    fn has_extremes(&self) -> bool {
-        self.plan.aggregates.iter().any(is_extreme)
+    fn has_sections(&self) -> bool {
+        self.plan.aggregates.iter().any(has_section)
     }
 
     /// Without any aggregate, the sums count the rows.
     fn has_sums(&self) -> bool {
-        self.summed().next().is_some() || !self.has_extremes()
+        self.summed().next().is_some() || !self.has_sections()
     }
 
     /// Keeps the key and the results of the sums.
@@ -120,7 +120,7 @@ impl<'a> Stages<'a> {
             .aggregates
             .iter()
             .zip(self.positions.iter().copied());
-        all.filter(|(aggregate, _)| !is_extreme(aggregate))
+        all.filter(|(aggregate, _)| !has_section(aggregate))
     }
 
     fn sums<'s>(

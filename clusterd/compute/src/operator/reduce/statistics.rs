@@ -1,132 +1,132 @@
 //! Order statistics of a group, at a cost that does not depend on its size.
 //!
-//! The records of a group are kept sorted. For each percentile, a cursor names a record and counts
-//! the records before it. A change adjusts that count. One change moves the position that is asked
-//! for by one record at most, so the cursor has to walk no further than there were changes.
-//!
-//! ```text
-//! the median
-//!
-//! time  input       records        cursor
-//! 1     +1 +5 +9    1 5 9          at 5, 1 before
-//! 2     +2 +3       1 2 3 5 9      at 5, 3 before; walks to 3, 2 before
-//! ```
-//!
-//! For the mode, values that occur more than once are also kept in the order of their frequency.
+//! The argument of each is a record of sort keys and value. A percentile, or the value at a place, has two
+//! cursors in the sorted records (see `groups::Pages`), for the two values between which it lies. For the mode,
+//! values that occur more than once are also kept in the order of their frequency.
 
 use super::values::{self, Values, datum};
-use crate::data::types::WideDiff;
-use crate::operator::sorted_rows::{Position, SortedRows};
-use plan::agg::Statistic;
+use crate::data::ordered::{self, OrderKey};
+use crate::data::types::{Append, WideDiff};
+use crate::operator::groups::Pages;
+use crate::operator::sorted_rows::SortedRows;
+use plan::AggregateExpr;
+use plan::agg::{AggregateFunc, Statistic};
 use repr::{Datum, Row, RowRef, SqlError};
 use std::cmp::Ordering;
 
-/// The order of the records of a statistic.
-fn compare(order: &Statistic, left: RowRef<'_>, right: RowRef<'_>) -> Ordering {
-    let by_keys = order.compare_keys(datum(left), datum(right));
-    by_keys.then_with(|| values::compare(left, right))
-}
-
-/// Sorted records that can be looked up by position.
-#[derive(Default)]
-pub struct Ranking {
-    records: SortedRows,
-    count: WideDiff,
-    /// By the number of the aggregate that uses it.
-    cursors: Vec<(usize, Cursor)>,
-}
-
-#[derive(Default)]
-struct Cursor {
-    /// It may have been deleted. `None`: before all records.
-    at: Option<Row>,
-    before: WideDiff,
-}
-
-impl Cursor {
-    /// Walks to the record at this position, which counts copies.
-    fn seek<'r>(
-        &mut self,
-        records: &'r SortedRows,
-        order: &Statistic,
-        position: u64,
-    ) -> Option<RowRef<'r>> {
-        let position = i128::from(position);
-        let from = self.at.as_ref().map_or(Position::default(), |at| {
-            records.seek(&|record| compare(order, record, at.as_ref()).is_lt())
-        });
-        let mut before = self.before;
-        let found = if before.get() > position {
-            records.before(from).find(|record| {
-                before += -record.count;
-                before.get() <= position
-            })
-        } else {
-            records.after(from).find(|record| {
-                let is_found = (before + record.count).get() > position;
-                if !is_found {
-                    before += record.count;
-                }
-                is_found
-            })
-        }?;
-        (self.at, self.before) = (Some(found.row.to_row()), before);
-        Some(found.row)
+/// Packs a record behind an order key (see `ordered`). Records that are equal in the statistic's order are in
+/// that of `array_agg`.
+pub fn order_record(
+    statistic: &Statistic,
+    section: usize,
+    record: Datum<'_>,
+    key: &mut OrderKey,
+    out: &mut impl Append,
+) {
+    let mut directions = statistic.key_directions();
+    key.begin(section);
+    for field in record.unwrap_record().iter() {
+        let (is_descending, nulls_last) = directions.next().unwrap_or((false, true));
+        key.push(&field, is_descending, nulls_last);
     }
+    key.finish(out);
+    out.append_datum(&record);
 }
 
-impl Ranking {
-    pub fn change(&mut self, order: &Statistic, record: RowRef<'_>, diff: WideDiff) {
-        self.count += diff;
-        for (_, cursor) in &mut self.cursors {
-            if (cursor.at.as_ref()).is_some_and(|at| compare(order, record, at.as_ref()).is_lt()) {
-                cursor.before += diff;
+/// The value in a row of [`order_record`].
+pub fn value_in_row<'a>(statistic: &Statistic, row: RowRef<'a>) -> Option<Datum<'a>> {
+    statistic.value_in(datum(ordered::payload(row)))
+}
+
+/// Whether two aggregates keep the same records in the same order.
+pub fn sort_alike(one: &AggregateExpr, other: &AggregateExpr) -> bool {
+    let (AggregateFunc::OrderStatistic(a, _), AggregateFunc::OrderStatistic(b, _)) =
+        (&one.func, &other.func)
+    else {
+        return false;
+    };
+    let is_same_order = match (a, b) {
+        (Statistic::Percentile(_), Statistic::Percentile(_)) => true,
+        (Statistic::Nth { order: a, .. }, Statistic::Nth { order: b, .. }) => a == b,
+        _ => false,
+    };
+    is_same_order && one.expr == other.expr && one.distinct == other.distinct
+}
+
+/// A percentile, or the value at a place.
+pub struct Ranked {
+    statistic: Statistic,
+    /// The number of earlier aggregates that use the same pages.
+    earlier: usize,
+}
+
+impl Ranked {
+    pub fn new(statistic: &Statistic, earlier: usize) -> Ranked {
+        let statistic = statistic.clone();
+        Ranked { statistic, earlier }
+    }
+
+    pub fn statistic(&self) -> &Statistic {
+        &self.statistic
+    }
+
+    /// Whether an earlier aggregate fills the pages.
+    pub fn is_shared(&self) -> bool {
+        self.earlier > 0
+    }
+
+    fn cursors(&self) -> [usize; 2] {
+        [2 * self.earlier, 2 * self.earlier + 1]
+    }
+
+    /// `None` if there are too few records.
+    fn positions(&self, count: u64) -> Option<[u64; 2]> {
+        match &self.statistic {
+            Statistic::Percentile(percentile) => (count > 0).then(|| percentile.positions(count)),
+            Statistic::Nth { index, .. } => {
+                Some([u64::from(*index); 2]).filter(|[index, _]| *index < count)
             }
-        }
-        self.records
-            .add(record, diff, &|other| compare(order, other, record));
-    }
-
-    pub fn heap_bytes(&self) -> usize {
-        let rows = self
-            .cursors
-            .iter()
-            .filter_map(|(_, cursor)| cursor.at.as_ref());
-        let rows: usize = rows.map(Row::heap_bytes).sum();
-        self.records.heap_bytes() + size_of_val(self.cursors.as_slice()) + rows
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.records.is_empty()
-    }
-
-    /// The value of a percentile or at a place. Each `aggregate` has a cursor of its own.
-    pub fn value(&mut self, aggregate: usize, of: &Statistic) -> Result<Datum<'_>, SqlError> {
-        let negative = || SqlError::internal("an aggregated row has a negative multiplicity");
-        let count = u64::try_from(self.count.count()?).map_err(|_| negative())?;
-        let known = self.cursors.iter().position(|(of, _)| *of == aggregate);
-        let known = known.unwrap_or_else(|| {
-            self.cursors.reserve_exact(1);
-            self.cursors.push((aggregate, Cursor::default()));
-            self.cursors.len() - 1
-        });
-        let (cursor, records) = (&mut self.cursors[known].1, &self.records);
-        let mut at = |position: u64| {
-            let record = cursor.seek(records, of, position);
-            let value = record.and_then(|record| of.value_in(datum(record)));
-            value.ok_or_else(negative)
-        };
-        match of {
-            Statistic::Percentile(percentile) if count > 0 => {
-                let [low, high] = percentile.positions(count);
-                let values = [at(low)?, at(high)?];
-                plan::guarded(|| percentile.between(count, values))
-            }
-            Statistic::Nth { index, .. } if u64::from(*index) < count => at((*index).into()),
-            Statistic::Percentile(_) | Statistic::Nth { .. } => Ok(Datum::Null),
             Statistic::Mode { .. } => unreachable!("a mode has frequencies"),
         }
     }
+
+    pub fn move_cursors(&self, pages: &mut Pages) {
+        let positions = count_of(pages).ok().and_then(|count| self.positions(count));
+        for (cursor, position) in self
+            .cursors()
+            .into_iter()
+            .zip(positions.into_iter().flatten())
+        {
+            pages.seek(cursor, position);
+        }
+    }
+
+    /// The cursors must have been moved since the last change.
+    pub fn value<'a>(&self, pages: &'a Pages) -> Result<Datum<'a>, SqlError> {
+        let count = count_of(pages)?;
+        if self.positions(count).is_none() {
+            return Ok(Datum::Null);
+        }
+        let [low, high] = self.cursors().map(|cursor| {
+            let row = pages.row_at(cursor);
+            row.and_then(|row| value_in_row(&self.statistic, row))
+                .ok_or_else(negative_count)
+        });
+        match (&self.statistic, [low?, high?]) {
+            (Statistic::Percentile(percentile), values) => {
+                plan::guarded(|| percentile.between(count, values))
+            }
+            (Statistic::Nth { .. } | Statistic::Mode { .. }, [value, _]) => Ok(value),
+        }
+    }
+}
+
+fn count_of(pages: &Pages) -> Result<u64, SqlError> {
+    u64::try_from(pages.count().count()?).map_err(|_| negative_count())
+}
+
+fn negative_count() -> SqlError {
+    SqlError::internal("an aggregated row has a negative multiplicity")
 }
 
 /// Records, and how often equal ones occur.

@@ -1,7 +1,34 @@
-//! Groups of which `min`, `max`, DISTINCT and top-k load only a part.
+//! Groups of which `min`, `max`, percentiles, DISTINCT and top-k keep only a part.
 
 use super::disk::{TestDisk, replica_on, wait_until};
 use super::*;
+use plan::agg::{Percentile, Statistic};
+
+/// Of the second column.
+fn statistic(statistic: Statistic) -> plan::AggregateExpr {
+    let record = call(
+        "make_record",
+        vec![col(1)],
+        SqlType::Record(vec![SqlType::Int64]),
+    );
+    agg(
+        AggregateFunc::OrderStatistic(statistic, SqlType::Int64),
+        record,
+    )
+}
+
+fn percentile(fraction: f64) -> plan::AggregateExpr {
+    statistic(Statistic::Percentile(Percentile {
+        fraction: fraction.to_bits(),
+        continuous: false,
+        backwards: false,
+    }))
+}
+
+fn nth(order: &str, index: u32) -> plan::AggregateExpr {
+    let order = order.to_owned();
+    statistic(Statistic::Nth { order, index })
+}
 
 /// Each groups rows of two numbers by the first, and has this many columns.
 fn plans() -> Vec<(Dataflow, usize)> {
@@ -26,6 +53,17 @@ fn plans() -> Vec<(Dataflow, usize)> {
         },
     };
     let nodes = [
+        (reduce(get(1), 2, &[0], vec![nth("al", 0), nth("df", 0)]), 3),
+        (reduce(get(1), 2, &[0], vec![percentile(0.5)]), 2),
+        (
+            reduce(
+                get(1),
+                2,
+                &[0],
+                vec![percentile(0.99), max.clone(), count_all()],
+            ),
+            4,
+        ),
         (reduce(get(1), 2, &[0], vec![min.clone(), max.clone()]), 3),
         (
             reduce(get(1), 2, &[0], vec![max, distinct, min, count_all()]),
@@ -95,6 +133,50 @@ pub fn heads_are_refilled_until_a_group_is_empty() {
                         "seed {seed} at {ts}"
                     );
                 }
+            }
+        }
+    }
+}
+
+/// The rows are a window that slides, grows and then shrinks, so cursors cross pages in both directions.
+#[test]
+fn pages_are_read_as_percentiles_move() {
+    let aggregates = vec![percentile(0.5), nth("dl", 3_000), percentile(0.1)];
+    let node = reduce(get(1), 2, &[0], aggregates);
+    let dataflow = dataflow(100, vec![(1, source(1, Mfp::identity(2)))], node, 4, &[0]);
+    let windows = [
+        0..9_000,
+        700..9_100,
+        -2_500..8_000,
+        -2_400..2_000,
+        5_000..12_000,
+        11_990..12_000,
+        0..0,
+    ];
+    for (seed, budget) in [(0, 0), (1, 1 << 30)] {
+        let storage = TestDisk::default().storage();
+        storage.set_budget(Some(budget));
+        let mut engine = replica_on(&storage, shape_for(seed));
+        engine.create(dataflow.clone(), 0);
+        let mut rows = vec![];
+        // Several times are in one batch.
+        for batch in windows.chunks(2) {
+            let mut history = vec![];
+            engine.hold_commits();
+            for window in batch {
+                let mut changes = Vec::from_iter(rows.drain(..).map(|(row, _)| (row, -1)));
+                rows.extend(window.clone().map(|value| (row(1, value), 1)));
+                changes.extend(rows.iter().cloned());
+                differential_dataflow::consolidation::consolidate(&mut changes);
+                history.push((
+                    engine.commit(vec![(1, changes)]),
+                    Tables::from([(1, rows.clone())]),
+                ));
+            }
+            engine.release_commits();
+            for (ts, tables) in history {
+                let expected = lir_interpreter::content(&dataflow, &tables, ts);
+                assert_eq!(peeked(&mut engine, 4, ts), expected, "seed {seed} at {ts}");
             }
         }
     }
