@@ -26,14 +26,23 @@ use std::collections::{BTreeMap, BTreeSet};
 /// golden checkpoint in `tests/data` shows such changes.
 pub const STATE_VERSION: u32 = 4;
 
-/// The hash under which a checkpoint has a plan's traces. Where only some plans keep other bytes than
-/// [`STATE_VERSION`] began with, their hash changes instead, so that all others still resume.
+/// The hash under which a checkpoint has a plan's traces. If only some operators come to keep other bytes, they
+/// raise their revision instead of [`STATE_VERSION`], so that all other plans still resume.
 fn state_hash(plan_hash: u64, dataflow: &Dataflow) -> u64 {
-    fn is_revised(node: &Node) -> bool {
-        matches!(node, Node::Reduce { plan, .. } if reduce::has_revised_traces(plan))
-            || node.children().into_iter().any(is_revised)
+    fn revisions(node: &Node) -> u64 {
+        let own = match node {
+            Node::Reduce { plan, .. } => reduce::revision_of_traces(plan),
+            _ => 0,
+        };
+        own + node.children().into_iter().map(revisions).sum::<u64>()
     }
-    plan_hash ^ u64::from(dataflow.objects.iter().any(|(_, node)| is_revised(node)))
+    plan_hash.wrapping_add(
+        dataflow
+            .objects
+            .iter()
+            .map(|(_, node)| revisions(node))
+            .sum(),
+    )
 }
 
 /// One process's share of a checkpoint.
@@ -150,17 +159,15 @@ impl Resumption {
         dataflow: &Dataflow,
     ) -> Option<Result<(), RebuildReason>> {
         let state = self.checkpoint.dataflows.get(&id)?;
-        let is_same = (state.hash == state_hash(hash, dataflow)
-            || Bug::CheckpointOfOtherPlan.is_active())
+        let expected = state_hash(hash, dataflow);
+        let is_same = (state.hash == expected || Bug::CheckpointOfOtherPlan.is_active())
             && dataflow.indexes.keys().eq(&state.imports);
         let has_imports = state
             .imports
             .iter()
             .all(|import| self.resumed.contains(import));
         Some(match &state.since {
-            _ if !is_same && state.hash == hash && hash != state_hash(hash, dataflow) => {
-                Err(RebuildReason::OtherFormat)
-            }
+            _ if (hash..expected).contains(&state.hash) => Err(RebuildReason::OtherFormat),
             _ if !is_same => Err(RebuildReason::OtherPlan),
             _ if !has_imports => Err(RebuildReason::ImportRebuilt),
             Err(reason) => Err(RebuildReason::Unusable(reason.clone())),

@@ -74,10 +74,10 @@ pub fn reduce<'s>(
     (oks, vec![errs])
 }
 
-/// Whether the traces of a reduction differ from those that release 0.4.0 keeps for it.
-pub fn has_revised_traces(plan: &ReducePlan) -> bool {
+/// The number of changes of a reduction's traces within the current state version (see `checkpoint`).
+pub fn revision_of_traces(plan: &ReducePlan) -> u64 {
     let is_statistic = |of: &AggregateExpr| matches!(of.func, AggregateFunc::OrderStatistic(..));
-    plan.aggregates.iter().any(is_statistic) && Stages::of(plan).is_some()
+    u64::from(plan.aggregates.iter().any(is_statistic) && Stages::of(plan).is_some())
 }
 
 /// Maintains the groups, given the changes from local sums.

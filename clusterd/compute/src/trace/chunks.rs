@@ -30,12 +30,12 @@ pub enum Selection {
     /// Ascending, and without duplicates.
     Keys(Arc<[Key]>),
     KeysOf(RowBatch),
-    /// As `Keys`, but of the first sections (see `ordered`) only the first values that have not been deleted.
+    /// As `Keys`, but of the first `heads` sections (see `ordered`) only the first values that have not been deleted.
     Heads {
         keys: Arc<[Key]>,
-        sections: usize,
+        heads: usize,
         values: usize,
-        /// These are read whole.
+        /// Whether other sections follow, which are read whole.
         has_further_sections: bool,
     },
     ValuesFrom(Key, Row),
@@ -150,7 +150,7 @@ impl ChunkReader {
                 chunk.push(row.key, row.value, row.updates);
                 let Selection::Heads {
                     keys,
-                    sections,
+                    heads,
                     values,
                     has_further_sections,
                 } = &self.selection
@@ -167,10 +167,10 @@ impl ChunkReader {
                     section,
                     before + usize::from(total(row.updates) != WideDiff::ZERO),
                 );
-                if self.head.1 < *values || section >= *sections {
+                if self.head.1 < *values || section >= *heads {
                     continue;
                 }
-                if section + 1 < *sections || *has_further_sections {
+                if section + 1 < *heads || *has_further_sections {
                     let (key, next) = (
                         keys[self.next_key - 1].as_ref(),
                         ordered::section_start(section + 1),

@@ -65,11 +65,10 @@ impl Statistic {
     /// For each sort key of an argument: whether it descends, and whether its NULLs come last.
     pub fn key_directions(&self) -> impl Iterator<Item = (bool, bool)> {
         let order = match self {
-            Statistic::Nth { order, .. } => order.as_bytes(),
-            Statistic::Percentile(_) | Statistic::Mode { .. } => &[],
+            Statistic::Nth { order, .. } => order,
+            Statistic::Percentile(_) | Statistic::Mode { .. } => "",
         };
-        let codes = order.as_chunks().0.iter();
-        codes.map(|[direction, nulls]| (*direction == b'd', *nulls != b'f'))
+        ordered::directions(order)
     }
 
     /// Compares two arguments by their sort keys. Where it sees no difference, they are in the

@@ -3,8 +3,8 @@
 //! A state leaves the cache while its changes are applied, so none is evicted before its output has been
 //! emitted.
 
-use super::GroupLogic;
 use super::table::Table;
+use super::{GroupLogic, Pages};
 use crate::pace;
 use crate::trace::budget::{Account, Usage};
 use crate::trace::resources::Resources;
@@ -53,10 +53,22 @@ impl<L: GroupLogic> GroupCache<L> {
         self.bytes -= bytes_of::<L>(key, state);
     }
 
+    /// A page is much quicker to read again than its group. Returns whether that has freed enough for now.
+    fn unload_pages(&mut self) -> bool {
+        let (mut before, mut after) = (0, 0);
+        for state in self.table.candidates() {
+            before += L::heap_bytes(state);
+            L::pages(state).iter_mut().for_each(Pages::unload);
+            after += L::heap_bytes(state);
+        }
+        self.bytes = self.bytes - before + after;
+        after < before - before / EVICTED_PART
+    }
+
     /// Evicts small groups if the worker has asked for memory. `other_bytes` are those of the states that
     /// are not in the cache.
     pub fn account_memory(&mut self, other_bytes: usize) {
-        if self.account.take_eviction() && self.groups > 1 {
+        if self.account.take_eviction() && self.groups > 1 && !self.unload_pages() {
             let evicted = self
                 .table
                 .remove_light(|(key, state)| bytes_of::<L>(key, state));

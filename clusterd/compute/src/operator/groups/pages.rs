@@ -11,13 +11,13 @@
 //! change      pages                                       cursor
 //!             [a: 4 rows] [k l m n] [u: 4 rows]           page 1, 4 before
 //! +e +f +g    [a: 7 rows] [k l m n] [u: 4 rows]           page 1, 7 before
-//! -u -v       [a b c d] [e f g] [k l m n] [u: 2 rows]     page 1, 4 before    after reading from a to k
+//! -u -v       [a b c d] [e f g] [k l m n] [u: 2 rows]     page 1, 4 before    after reading from a to g
 //! ```
 //!
 //! A page that has grown much is read and divided before a cursor needs it, so that no change reads much more
-//! than a page. One that seems empty is read before it is removed, because negative counts may hide rows.
+//! than a page. One that seems empty is read before it is removed, because negative counts may hide rows. A read
+//! covers only the page's own rows, since the trace may still have many deleted ones on both sides.
 
-use crate::data::ordered;
 use crate::data::types::WideDiff;
 use crate::operator::sorted_rows::SortedRows;
 use repr::{Row, RowRef};
@@ -27,11 +27,11 @@ use smallvec::SmallVec;
 const PAGE_ROWS_MAX: usize = if cfg!(test) { 40 } else { 512 };
 /// A page that is not loaded is read after this many more insertions than deletions.
 const GROWTH_MAX: i32 = 3 * PAGE_ROWS_MAX as i32;
-/// Pages without a cursor that stay loaded.
-const SPARE_PAGES: usize = 2;
+/// Pages without a cursor that stay loaded: the one that is being filled, or that a cursor has just left.
+const SPARE_PAGES: usize = 1;
 
 pub struct Pages {
-    /// Ascending. The first one begins where the section does.
+    /// Ascending. There is always one.
     pages: Vec<Page>,
     count: WideDiff,
     cursors: SmallVec<Cursor, 2>,
@@ -44,7 +44,7 @@ pub struct Pages {
 }
 
 struct Page {
-    /// It has the rows from this one on, up to the start of the next page.
+    /// It gets the rows from this one on, up to the start of the next page. The first page gets all earlier ones, too.
     start: Row,
     count: WideDiff,
     content: Content,
@@ -52,11 +52,13 @@ struct Page {
 
 enum Content {
     Loaded(Box<SortedRows>),
-    /// `growth`: insertions less deletions since it was loaded.
+    /// All its rows are in the range from its start to `last`.
     Stored {
+        last: Row,
+        /// Insertions less deletions since it was loaded.
         growth: i32,
+        is_due: bool,
     },
-    Due,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -70,8 +72,7 @@ struct Cursor {
 /// The rows that a page must get by [`Pages::add`], before [`Pages::close`].
 pub(super) struct MissingRows {
     pub start: Row,
-    /// `None`: the end of the section.
-    pub end: Option<Row>,
+    pub last: Row,
 }
 
 impl Page {
@@ -86,32 +87,65 @@ impl Page {
     fn rows(&self) -> Option<&SortedRows> {
         match &self.content {
             Content::Loaded(rows) => Some(rows),
-            Content::Stored { .. } | Content::Due => None,
+            Content::Stored { .. } => None,
         }
     }
 
     fn heap_bytes(&self) -> usize {
-        let rows = self.rows().map(SortedRows::heap_bytes);
-        self.start.heap_bytes() + rows.map_or(0, |bytes| size_of::<SortedRows>() + bytes)
+        self.start.heap_bytes()
+            + match &self.content {
+                Content::Loaded(rows) => size_of::<SortedRows>() + rows.heap_bytes(),
+                Content::Stored { last, .. } => last.heap_bytes(),
+            }
+    }
+
+    /// Counts a change of a page that is not loaded. Returns whether that has made the page due.
+    fn note_change(&mut self, row: RowRef<'_>, diff: WideDiff) -> bool {
+        let Content::Stored {
+            last,
+            growth,
+            is_due,
+        } = &mut self.content
+        else {
+            unreachable!("a loaded page keeps its rows")
+        };
+        if row < self.start.as_ref() {
+            self.start = row.to_row();
+        } else if row > last.as_ref() {
+            *last = row.to_row();
+        }
+        *growth = growth.saturating_add(diff.get().signum() as i32);
+        (*growth > GROWTH_MAX || self.count == WideDiff::ZERO) && !std::mem::replace(is_due, true)
+    }
+
+    /// The page must be loaded, and have rows.
+    fn unload(&mut self) {
+        let bounds = self
+            .rows()
+            .and_then(|rows| rows.iter().next().zip(rows.last()));
+        let (first, last) = bounds.expect("an empty page is removed");
+        let (start, last) = (first.row.to_row(), last.to_row());
+        self.start = start;
+        self.content = Content::Stored {
+            last,
+            growth: 0,
+            is_due: false,
+        };
     }
 }
 
 impl Pages {
     /// For a section of the operator's trace (see `ordered`).
-    pub fn of_section(section: usize) -> Pages {
+    pub fn in_trace() -> Pages {
         Pages {
             loaded: Some([0].into_iter().collect()),
-            ..Pages::starting_at(ordered::section_start(section))
+            ..Pages::in_memory()
         }
     }
 
     /// Pages that all stay loaded.
     pub fn in_memory() -> Pages {
-        Pages::starting_at(Row::empty())
-    }
-
-    fn starting_at(start: Row) -> Pages {
-        let page = Page::loaded(start, SortedRows::default());
+        let page = Page::loaded(Row::empty(), SortedRows::default());
         Pages {
             bytes: page.heap_bytes(),
             pages: vec![page],
@@ -154,14 +188,11 @@ impl Pages {
                     self.remove_if_empty(number);
                 }
             }
-            Content::Stored { growth } => {
-                *growth = growth.saturating_add(diff.get().signum() as i32);
-                if *growth > GROWTH_MAX || page.count == WideDiff::ZERO {
-                    page.content = Content::Due;
-                    self.due.push(page.start.clone());
+            Content::Stored { .. } => {
+                if self.change_page(number, |page| page.note_change(row, diff)) {
+                    self.due.push(self.pages[number].start.clone());
                 }
             }
-            Content::Due => {}
         }
     }
 
@@ -203,16 +234,27 @@ impl Pages {
             needed.find(|number| self.pages[*number].rows().is_none())
         })?;
         self.add_to_count(number, -self.pages[number].count);
-        self.set_content(number, Content::Loaded(Box::default()));
+        let empty = Content::Loaded(Box::default());
+        let old = self.change_page(number, |page| std::mem::replace(&mut page.content, empty));
+        let Content::Stored { last, .. } = old else {
+            unreachable!("a page is loaded only by this function")
+        };
         self.note_loaded(number);
-        Some(MissingRows {
-            start: self.pages[number].start.clone(),
-            end: self.pages.get(number + 1).map(|next| next.start.clone()),
-        })
+        let start = self.pages[number].start.clone();
+        Some(MissingRows { start, last })
     }
 
     pub(super) fn close(&mut self, added: &MissingRows) {
         self.remove_if_empty(self.page_of(added.start.as_ref()));
+    }
+
+    /// Frees the rows of all pages. The next output reads those that it needs.
+    pub(super) fn unload(&mut self) {
+        if !self.is_empty() {
+            for page in self.loaded.as_mut().map(std::mem::take).unwrap_or_default() {
+                self.change_page(page, Page::unload);
+            }
+        }
     }
 
     fn next_due(&mut self) -> Option<usize> {
@@ -240,11 +282,12 @@ impl Pages {
         }
     }
 
-    fn set_content(&mut self, number: usize, content: Content) {
+    fn change_page<R>(&mut self, number: usize, change: impl FnOnce(&mut Page) -> R) -> R {
         let page = &mut self.pages[number];
         self.bytes -= page.heap_bytes();
-        page.content = content;
+        let result = change(page);
         self.bytes += page.heap_bytes();
+        result
     }
 
     fn divide(&mut self, number: usize) {
@@ -269,16 +312,13 @@ impl Pages {
         if self.pages.len() == 1 || !self.pages[number].rows().is_some_and(SortedRows::is_empty) {
             return;
         }
-        let mut removed = self.pages.remove(number);
-        if number == 0 {
-            std::mem::swap(&mut removed.start, &mut self.pages[0].start);
-        } else {
+        self.bytes -= self.pages.remove(number).heap_bytes();
+        if number > 0 {
             for cursor in self.cursors.iter_mut().filter(|at| at.page == number) {
                 cursor.page -= 1;
                 cursor.before += -self.pages[number - 1].count;
             }
         }
-        self.bytes -= removed.heap_bytes();
         if let Some(loaded) = &mut self.loaded {
             loaded.retain(|other| *other != number);
         }
@@ -305,7 +345,7 @@ impl Pages {
         let dropped = SmallVec::<_, 2>::from_iter(spare.rev().skip(SPARE_PAGES));
         loaded.retain(|page| !dropped.contains(page));
         for page in dropped {
-            self.set_content(page, Content::Stored { growth: 0 });
+            self.change_page(page, Page::unload);
         }
     }
 }
@@ -318,7 +358,7 @@ mod tests {
     use repr::Datum;
     use std::collections::BTreeMap;
 
-    /// Stands for the trace.
+    /// Stands for the trace, which keeps deleted rows for some time.
     type Model = BTreeMap<Row, i64>;
 
     fn row(value: usize) -> Row {
@@ -330,25 +370,23 @@ mod tests {
 
     fn change(pages: &mut Pages, model: &mut Model, row: Row, diff: i64) {
         pages.add(row.as_ref(), diff.into());
-        *model.entry(row.clone()).or_default() += diff;
-        if model[&row] == 0 {
-            model.remove(&row);
-        }
+        *model.entry(row).or_default() += diff;
     }
 
-    /// Does what the operator does before an output. Returns the most rows that it has read for one page.
+    /// Does what the operator does before an output. Returns the number of rows that it has read.
     fn refill(pages: &mut Pages, model: &Model, positions: &[u64]) -> usize {
-        let mut rows_max = 0;
+        let mut rows_read = 0;
         loop {
             (positions.iter().enumerate()).for_each(|(cursor, at)| pages.seek(cursor, *at));
             let Some(missing) = pages.reopen() else {
-                return rows_max;
+                return rows_read;
             };
-            let rows = model.range(missing.start.clone()..);
-            let rows =
-                rows.take_while(|(row, _)| missing.end.as_ref().is_none_or(|end| *row < end));
-            let rows = rows.map(|(row, count)| pages.add(row.as_ref(), (*count).into()));
-            rows_max = rows_max.max(rows.count());
+            for (row, count) in model.range(&missing.start..=&missing.last) {
+                rows_read += 1;
+                if *count != 0 {
+                    pages.add(row.as_ref(), (*count).into());
+                }
+            }
             pages.close(&missing);
         }
     }
@@ -363,21 +401,22 @@ mod tests {
             assert_eq!(pages.row_at(cursor), copies.get(at as usize).copied());
         }
         assert_eq!(pages.count(), (copies.len() as i64).into());
-        assert_eq!(pages.is_empty(), model.is_empty());
+        assert_eq!(pages.is_empty(), copies.is_empty());
         assert_eq!(pages.bytes, pages.pages.iter().map(Page::heap_bytes).sum());
         rows_read
     }
 
     #[test]
     fn positions_are_right_while_rows_come_and_go() {
-        for (seed, mut pages) in [(1, Pages::of_section(1)), (2, Pages::in_memory())] {
+        for (seed, mut pages) in [(1, Pages::in_trace()), (2, Pages::in_memory())] {
             let (mut random, mut model) = (Random(seed), Model::new());
             let mut pages_max = 0;
             for round in 0.. {
                 let (from, width) = (random.below(20_000), 1 << random.below(15));
                 for _ in 0..random.below(120) {
                     let value = row(from + random.below(width));
-                    let mut later = model.range(value.clone()..).chain(&model);
+                    let mut later = (model.range(value.clone()..).chain(&model))
+                        .filter(|(_, count)| **count > 0);
                     let (row, diff) = match later.next() {
                         Some((row, count)) if round >= 300 || round % 3 == 0 => {
                             (row.clone(), -count)
@@ -388,10 +427,13 @@ mod tests {
                     change(&mut pages, &mut model, row, diff);
                 }
                 check(&mut pages, &model);
+                if round % 7 == 0 {
+                    pages.unload();
+                }
                 pages_max = pages_max.max(pages.pages.len());
                 let loaded = pages.pages.iter().filter_map(Page::rows).count();
                 assert!(pages.loaded.is_none() || loaded <= 2 + SPARE_PAGES);
-                if round >= 300 && model.is_empty() {
+                if round >= 300 && pages.is_empty() {
                     break;
                 }
             }
@@ -401,7 +443,7 @@ mod tests {
 
     #[test]
     fn a_page_that_grows_far_from_the_cursors_is_divided_early() {
-        let (mut pages, mut model) = (Pages::of_section(1), Model::new());
+        let (mut pages, mut model) = (Pages::in_trace(), Model::new());
         for value in 10_000..14_000 {
             change(&mut pages, &mut model, row(value), 1);
         }
@@ -409,14 +451,33 @@ mod tests {
         for value in 0..5_000 {
             change(&mut pages, &mut model, row(value), 1);
             if value % 10 == 0 {
-                assert!(check(&mut pages, &model) < 5 * PAGE_ROWS_MAX);
+                assert!(check(&mut pages, &model) < 6 * PAGE_ROWS_MAX);
             }
         }
     }
 
     #[test]
+    fn deleted_rows_are_read_once() {
+        const ROWS: usize = 4_000;
+        for (is_descending, rows_at_once) in [(false, ROWS), (false, 50), (true, 50)] {
+            let (mut pages, mut model) = (Pages::in_trace(), Model::new());
+            let mut values = Vec::from_iter(0..ROWS);
+            (values.iter()).for_each(|value| change(&mut pages, &mut model, row(*value), 1));
+            if is_descending {
+                values.reverse();
+            }
+            let mut rows_read = 0;
+            for deleted in values.chunks(rows_at_once) {
+                (deleted.iter()).for_each(|value| change(&mut pages, &mut model, row(*value), -1));
+                rows_read += check(&mut pages, &model);
+            }
+            assert!(rows_read <= 2 * ROWS, "{rows_read} rows");
+        }
+    }
+
+    #[test]
     fn a_negative_count_hides_no_rows() {
-        let (mut pages, mut model) = (Pages::of_section(1), Model::new());
+        let (mut pages, mut model) = (Pages::in_trace(), Model::new());
         for value in 0..1_000 {
             change(&mut pages, &mut model, row(2 * value), 1);
         }

@@ -188,7 +188,7 @@ impl<L: GroupLogic> Pass<L> {
         self.stored = groups.trace.read(|| match sections {
             Some(sections) => Selection::Heads {
                 keys: keys.collect(),
-                sections: sections.heads,
+                heads: sections.heads,
                 values: Head::rows_to_load(sections.head_rows),
                 has_further_sections: sections.has_pages,
             },

@@ -104,8 +104,8 @@ impl Gap {
                 }
                 !head.has_bound()
             }
-            Gap::Page(number, MissingRows { end, .. }) => {
-                let is_missing = end.as_ref().is_none_or(|end| row < end.as_ref());
+            Gap::Page(number, MissingRows { last, .. }) => {
+                let is_missing = row <= last.as_ref();
                 if is_missing && count != WideDiff::ZERO {
                     L::pages(state)[*number].add(row, count);
                 }

@@ -117,10 +117,23 @@ impl<S> Table<S> {
         })
     }
 
+    fn fullest_shard(&self) -> usize {
+        let fullest = (0..self.shards.len()).max_by_key(|at| self.shards[*at].groups.len());
+        fullest.unwrap_or(0)
+    }
+
+    /// The groups among which [`Table::remove_light`] chooses.
+    pub fn candidates(&mut self) -> impl Iterator<Item = &mut S> {
+        let fullest = self.fullest_shard();
+        self.shards[fullest]
+            .groups
+            .iter_mut()
+            .map(|(_, group)| group)
+    }
+
     /// Removes the groups of the fullest shard that weigh at most its average.
     pub fn remove_light(&mut self, weight: impl Fn(&(Row, S)) -> usize) -> Vec<(Row, S)> {
-        let fullest = (0..self.shards.len()).max_by_key(|at| self.shards[*at].groups.len());
-        self.change(fullest.unwrap_or(0), |groups| {
+        self.change(self.fullest_shard(), |groups| {
             let average = groups.iter().map(&weight).sum::<usize>() / groups.len().max(1);
             groups
                 .extract_if(|group| weight(group) <= average)

@@ -34,7 +34,7 @@ use smallvec::SmallVec;
 /// Beside section 0. The number of a section has one byte.
 pub const SECTIONS_MAX: usize = u8::MAX as usize;
 
-/// For aggregates that do not need all values of a group.
+/// The aggregate must not be one that keeps all values (see `sets`).
 pub fn has_section(aggregate: &AggregateExpr) -> bool {
     matches!(
         aggregate.func,
@@ -291,7 +291,7 @@ impl GroupLogic for Picks {
         if state.heads.is_empty() {
             state.heads.reserve_exact(heads);
             state.heads.resize_with(heads, || Head::new(1));
-            state.pages = (heads..heads + paged).map(Pages::of_section).collect();
+            state.pages = (0..paged).map(|_| Pages::in_trace()).collect();
         }
         let section = ordered::section(row);
         match state.heads.get_mut(section) {

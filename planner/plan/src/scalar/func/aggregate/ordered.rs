@@ -45,19 +45,26 @@ pub(super) fn compare(left: &[Datum<'_>], right: &[Datum<'_>], order: &str) -> O
     compare_pairs(left.iter().copied().zip(right.iter().copied()), order)
 }
 
+/// For each key of an order: whether it descends, and whether its NULLs come last.
+#[inline]
+pub(crate) fn directions(order: &str) -> impl Iterator<Item = (bool, bool)> {
+    let codes = order.as_bytes().as_chunks().0.iter();
+    codes.map(|[direction, nulls]| (*direction == b'd', *nulls != b'f'))
+}
+
 #[inline]
 pub(crate) fn compare_pairs<'a, 'b>(
     keys: impl Iterator<Item = (Datum<'a>, Datum<'b>)>,
     order: &str,
 ) -> Ordering {
-    for (code, (l, r)) in order.as_bytes().as_chunks::<2>().0.iter().zip(keys) {
+    for ((is_descending, nulls_last), (l, r)) in directions(order).zip(keys) {
         let ordering = match (l.is_null(), r.is_null()) {
             (true, true) => Ordering::Equal,
-            (true, false) if code[1] == b'f' => Ordering::Less,
-            (true, false) => Ordering::Greater,
-            (false, true) if code[1] == b'f' => Ordering::Greater,
-            (false, true) => Ordering::Less,
-            (false, false) if code[0] == b'd' => r.cmp(&l),
+            (true, false) if nulls_last => Ordering::Greater,
+            (true, false) => Ordering::Less,
+            (false, true) if nulls_last => Ordering::Less,
+            (false, true) => Ordering::Greater,
+            (false, false) if is_descending => r.cmp(&l),
             (false, false) => l.cmp(&r),
         };
         if ordering.is_ne() {
