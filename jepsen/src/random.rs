@@ -499,11 +499,14 @@ impl Sides {
             for n in 0..5 {
                 must(sql, &format!("drop table if exists t{n} cascade")).await?;
             }
+            for definition in text::DEFINITIONS {
+                must(sql, definition).await?;
+            }
             let retain = if is_clusterd { history.retention() } else { "" };
             for table in &history.tables {
                 must(sql, &format!("{table}{retain}")).await?;
             }
-            for definition in text::DEFINITIONS.into_iter().chain(function::DEFINITIONS) {
+            for definition in function::DEFINITIONS {
                 must(sql, definition).await?;
             }
             for view in &history.views {
@@ -742,8 +745,9 @@ fn script(history: &History, query: &Query) -> String {
     let retained = |table| format!("{table}{}", history.retention());
     let tables = Vec::from_iter(history.tables.iter().map(retained));
     let indexes = history.indexes.iter().map(String::as_str);
-    let mut lines: Vec<&str> = tables.iter().map(String::as_str).collect();
-    lines.extend(text::DEFINITIONS.into_iter().chain(function::DEFINITIONS));
+    let mut lines = Vec::from(text::DEFINITIONS);
+    lines.extend(tables.iter().map(String::as_str));
+    lines.extend(function::DEFINITIONS);
     lines.extend(views.iter().map(String::as_str));
     if history.indexes_first {
         lines.extend(indexes.clone());
