@@ -25,7 +25,7 @@ impl Postgres {
         let postgres = Postgres {
             bin: bin.to_owned(),
             data: dir.join("data"),
-            addr: harness::server::free_addr(),
+            addr: harness::ports::free_addr(),
         };
         if is_root() {
             run(Command::new("chown").arg("postgres").arg(dir))?;

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use crate::server::free_addr;
+use crate::ports::free_addr;
 
 const INSTALL: &str = "These tests need the broker tansu: run them with tests/servers/run, which installs it, or put it on PATH or name it in TANSU_BIN.";
 const START_TIME_MAX: Duration = Duration::from_secs(60);

@@ -23,6 +23,7 @@ pub mod live;
 pub mod mariadb;
 pub mod mesh;
 pub mod pages;
+pub mod ports;
 pub mod postgres;
 pub mod privileges;
 mod process;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use crate::server::free_addr;
+use crate::ports::free_addr;
 
 const INSTALL: &str = "These tests need MariaDB: install it (Debian: apt-get install mariadb-server-core mariadb-client-core).";
 const START_TIME_MAX: Duration = Duration::from_secs(120);

@@ -14,12 +14,13 @@ pub mod relay;
 pub mod roles;
 pub mod syncs;
 
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::server::{Launch, Server, StartError, free_addr_of, http_post, metric_sum};
+use crate::ports::{free_addr_of, free_udp_addr_of};
+use crate::server::{Launch, Server, StartError, http_post, metric_sum};
 use crate::sql::{Sql, Target};
 
 use link::Link;
@@ -625,19 +626,5 @@ fn own_host(place: usize) -> Ipv4Addr {
             Ipv4Addr::new(127, 0, 0, 11 + place)
         }
         _ => Ipv4Addr::LOCALHOST,
-    }
-}
-
-/// An address of 127.0.0.1 where nothing listens, neither TCP nor UDP.
-pub fn free_udp_addr() -> SocketAddr {
-    free_udp_addr_of(Ipv4Addr::LOCALHOST)
-}
-
-fn free_udp_addr_of(host: Ipv4Addr) -> SocketAddr {
-    loop {
-        let addr = free_addr_of(host);
-        if UdpSocket::bind(addr).is_ok() {
-            return addr;
-        }
     }
 }

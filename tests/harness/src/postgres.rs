@@ -9,8 +9,8 @@ use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
 use tokio_postgres::{Client, NoTls};
 
+use crate::ports::free_addr;
 use crate::process::is_root;
-use crate::server::free_addr;
 
 const INSTALL: &str = "These tests need PostgreSQL 15: install it (Debian: apt-get install postgresql-15), or name the folder of its programs in PG_BIN.";
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use crate::server::free_addr;
+use crate::ports::free_addr;
 
 pub const ACCESS_KEY: &str = "tester";
 pub const SECRET_KEY: &str = "secret-of-the-tester";

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
+use crate::ports::free_addr;
 use crate::process;
 use crate::sql::Target;
 
@@ -505,32 +505,6 @@ fn collect(pipe: Option<impl Read + Send + 'static>, output: &Arc<Output>) {
         output.text.lock().expect("output lock").1 += 1;
         output.changed.notify_all();
     });
-}
-
-/// An address of 127.0.0.1 nobody listens on.
-pub fn free_addr() -> SocketAddr {
-    free_addr_of(Ipv4Addr::LOCALHOST)
-}
-
-/// An address of this loopback host nobody listens on. Ports come from below the range of outgoing
-/// connections, which could take them at any time.
-pub fn free_addr_of(host: Ipv4Addr) -> SocketAddr {
-    const FIRST: u16 = 12_000;
-    const COUNT: u16 = 18_000;
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    // Test processes that run side by side begin at different places.
-    let offset = (std::process::id().wrapping_mul(7919) % u32::from(COUNT)) as u16;
-    for _ in 0..COUNT {
-        let step = NEXT.fetch_add(1, Ordering::Relaxed) % COUNT;
-        let addr = SocketAddr::from((host, FIRST + (offset + step) % COUNT));
-        if TcpListener::bind(addr).is_ok() {
-            return addr;
-        }
-    }
-    panic!(
-        "no free loopback port between {FIRST} and {}",
-        FIRST + COUNT
-    );
 }
 
 /// A minimal HTTP/1.1 GET: status and body.

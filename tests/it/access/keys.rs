@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use harness::Launch;
-use harness::mesh::free_udp_addr;
+use harness::ports::free_udp_addr;
 
 use crate::support::command::join_token;
 use crate::support::mesh::{form, sessions};

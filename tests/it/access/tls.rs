@@ -344,10 +344,10 @@ fn a_starting_node_answers_over_tls() {
     run(async {
         let dir = tempfile::tempdir().expect("a directory");
         let token = printed(&["token", "new"]);
-        let absent = harness::mesh::free_udp_addr().to_string();
+        let absent = harness::ports::free_udp_addr().to_string();
         let join = ["--bootstrap-expect", "2", "--join-token", &token, "--join"];
         let launch = Launch::new(binary(), dir.path().join("data"));
-        let launch = launch.mesh_addr(harness::mesh::free_udp_addr());
+        let launch = launch.mesh_addr(harness::ports::free_udp_addr());
         let node = launch.args(&join).arg(absent).spawn().expect("a process");
         said(&node, "waiting for 1 of 2 founders");
         let tls = Tls::trusting_all();

@@ -7,7 +7,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 
-use harness::server::free_addr;
+use harness::ports::free_addr;
 
 use crate::support::mesh::form;
 use crate::support::node::{Node, all, binary, column, run};

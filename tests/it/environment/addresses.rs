@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use harness::mesh::{Mesh, free_udp_addr};
+use harness::mesh::Mesh;
+use harness::ports::free_udp_addr;
 use harness::{Launch, Server, Sql, Target};
 
 use crate::support::command::printed;

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
 
-use harness::mesh::{Mesh, free_udp_addr};
+use harness::mesh::Mesh;
+use harness::ports::free_udp_addr;
 use harness::{Launch, Server};
 
 use crate::support::command::{join_token, printed};

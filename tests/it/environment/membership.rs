@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use harness::mesh::free_udp_addr;
 use harness::mesh::roles::Roles;
+use harness::ports::free_udp_addr;
 use harness::{Launch, Server, Sql};
 
 use crate::support::command::{join_token, printed};

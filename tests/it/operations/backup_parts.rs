@@ -43,7 +43,7 @@ fn a_file_has_intact_parts_which_spread_in_the_restored_environment() {
         is_refused(&file, "is damaged at byte");
         flip(&file);
         printed(&["restore", text(&file), "--data-dir", text(&dir)]);
-        let at = harness::mesh::free_udp_addr();
+        let at = harness::ports::free_udp_addr();
         let (first, sql) = started(Launch::new(binary(), &dir).mesh_addr(at)).await;
         assert_loaded(&sql, "t").await;
         assert_eq!(sql.state("insert into t values (7)").await, "23505");

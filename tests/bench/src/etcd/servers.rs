@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use harness::mesh::namespaces::Namespaces;
-use harness::server::free_addr;
+use harness::ports::free_addr;
 
 use super::client::EtcdClient;
 

@@ -115,7 +115,7 @@ impl Relay {
             return Ok(bound);
         }
         let bound = match advertised.ip() {
-            IpAddr::V4(host) => super::free_udp_addr_of(host),
+            IpAddr::V4(host) => crate::ports::free_udp_addr_of(host),
             IpAddr::V6(_) => return Err(io::Error::other("the relay supports only IPv4")),
         };
         self.shared.ports.add(Port::udp(place, advertised, bound)?);
