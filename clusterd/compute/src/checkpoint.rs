@@ -8,7 +8,7 @@ mod capture;
 mod format;
 
 use crate::data::types::T;
-use crate::operator::reduce;
+use crate::operator::{reduce, window};
 use crate::trace::registry::CapturedTrace;
 pub use capture::{Capture, CaptureSink};
 use fault_injection::Bug;
@@ -32,6 +32,7 @@ fn state_hash(plan_hash: u64, dataflow: &Dataflow) -> u64 {
     fn revisions(node: &Node) -> u64 {
         let own = match node {
             Node::Reduce { plan, .. } => reduce::revision_of_traces(plan),
+            Node::Window { plan, .. } => window::revision_of_traces(plan),
             _ => 0,
         };
         own + node.children().into_iter().map(revisions).sum::<u64>()

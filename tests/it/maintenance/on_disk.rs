@@ -236,15 +236,15 @@ fn the_golden_checkpoint_resumes() {
         let sql = server.target().connect().await.unwrap();
         let states = "mz_internal.mz_view_storage join mz_objects on id = object_id";
         let queries = include_str!("../../data/checkpoint/views.sql").lines();
-        // Percentiles and `min_by` have other traces than the checkpoint's release gave them.
+        // Windows, percentiles and `min_by` have other traces than the checkpoint's release gave them.
         let revised = "rebuild_reason = 'its checkpoint has the format of another release'";
         let names =
             format!("select string_agg(name, ' ' order by name) from {states} where {revised}");
-        soon(&sql, &names, "v19 v20").await;
+        soon(&sql, &names, "v15 v19 v20").await;
         soon(
             &sql,
             &format!("select count(*) from {states} where resumed and name like 'v%'"),
-            &(queries.clone().count() - 2).to_string(),
+            &(queries.clone().count() - 3).to_string(),
         )
         .await;
         let reason = format!("select rebuild_reason from {states} where name = 'failing'");

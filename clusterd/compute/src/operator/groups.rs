@@ -4,7 +4,8 @@
 //! only a cache: large groups keep theirs while there is memory, and the others are loaded for each
 //! change. Changes are sorted until the frontier has passed them, and then applied group by group, each
 //! in order of time (see `pass`). So a build holds one group at a time. A logic that needs only the first
-//! rows of a group, or those at some positions, holds only those (see `head` and `pages`).
+//! rows of a group, or those at some positions, holds only those (see `head` and `pages`). A logic may also
+//! keep no rows, and read them itself (see `stored`).
 //!
 //! ```text
 //! trace      changes                     state of k                       trace afterwards
@@ -19,6 +20,7 @@ mod head;
 mod pages;
 mod pass;
 mod refill;
+mod stored;
 mod table;
 
 use super::floor::Floor;
@@ -39,6 +41,7 @@ pub use pages::Pages;
 use pass::Pass;
 use repr::{Row, RowRef};
 use std::rc::Rc;
+pub use stored::{RowCursor, StoredRows, Version};
 use timely::dataflow::operators::generic::builder_rc::OperatorBuilder;
 
 /// The sections (see `ordered`) of a state that has only some rows of its group.
@@ -88,6 +91,23 @@ pub trait GroupLogic: 'static {
         *steps = steps.saturating_sub(1);
         self.emit(key, state, time, out);
         true
+    }
+
+    /// Precedes `emit_part`, for a state that computes its output from the trace. Returns whether that is complete.
+    fn emit_stored(
+        &mut self,
+        _state: &mut Self::State,
+        _rows: &dyn StoredRows,
+        _time: T,
+        _out: &mut Changes,
+        _steps: &mut usize,
+    ) -> Result<bool, Stall> {
+        Ok(true)
+    }
+
+    /// Frees the parts of an emitted state that are much quicker to read again than its whole group.
+    fn unload(state: &mut Self::State) {
+        Self::pages(state).iter_mut().for_each(Pages::unload);
     }
 
     /// `None` if states have all rows of their groups.

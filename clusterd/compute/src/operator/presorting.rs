@@ -1,7 +1,8 @@
 //! Has the rows of a group arrive nearly in the order in which its state keeps them.
 //!
 //! Each row gets an abbreviated order key (see `ordered`). The trace sorts by it, which is several times as
-//! fast as inserting rows into `SortedRows` at random. Results do not depend on that order.
+//! fast as inserting rows into `SortedRows` at random. Results do not depend on that order. An operator that
+//! reads only a part of a group needs the exact order, and so the whole key.
 
 use super::keying::{Keyer, Keying};
 use super::row_mfp::{RowMfp, View};
@@ -11,7 +12,16 @@ use plan::Mfp;
 use plan::mir::ColumnOrder;
 
 /// As [`Keying::split`]. The order refers to the columns of the value, which becomes the payload.
-pub fn presorted(mut mfp: Mfp, key_arity: usize, order: &[ColumnOrder]) -> Keying {
+pub fn presorted(mfp: Mfp, key_arity: usize, order: &[ColumnOrder]) -> Keying {
+    keying(mfp, key_arity, order, true)
+}
+
+/// As [`presorted`], with whole order keys.
+pub fn sorted(mfp: Mfp, key_arity: usize, order: &[ColumnOrder]) -> Keying {
+    keying(mfp, key_arity, order, false)
+}
+
+fn keying(mut mfp: Mfp, key_arity: usize, order: &[ColumnOrder], abbreviates: bool) -> Keying {
     let sorted = Vec::from_iter(
         order
             .iter()
@@ -21,6 +31,7 @@ pub fn presorted(mut mfp: Mfp, key_arity: usize, order: &[ColumnOrder]) -> Keyin
     let keyer = Presorting {
         key_arity,
         terms: order.to_vec(),
+        abbreviates,
         key: OrderKey::default(),
     };
     Keying::new(
@@ -32,6 +43,7 @@ pub fn presorted(mut mfp: Mfp, key_arity: usize, order: &[ColumnOrder]) -> Keyin
 struct Presorting {
     key_arity: usize,
     terms: Vec<ColumnOrder>,
+    abbreviates: bool,
     key: OrderKey,
 }
 
@@ -41,7 +53,9 @@ impl Keyer for Presorting {
         for (column, term) in (self.key_arity..).zip(&self.terms) {
             self.key.push(row.value(column), term.desc, term.nulls_last);
         }
-        self.key.abbreviate();
+        if self.abbreviates {
+            self.key.abbreviate();
+        }
         let payload = self.key_arity + self.terms.len()..row.arity();
         out.push_with(
             |key| row.pack(0..self.key_arity, key),

@@ -28,10 +28,13 @@
 //! run: first the rows of a slice are listed, then each gets its values. If that fails, or the
 //! partition has more than `PARTITION_ROWS_MAX` rows, all its output is retracted and an error is
 //! emitted instead.
+//!
+//! A partition that does not fit in memory is computed from the trace, page by page (`paged.rs`).
 
 mod extent;
 mod lookahead;
 mod order;
+mod paged;
 mod partition;
 mod rank_limit;
 mod slice;
@@ -47,11 +50,12 @@ use crate::operator::channel::KeyedRows;
 use crate::operator::groups::{GroupLogic, maintain};
 use crate::operator::keying::Keying;
 use crate::operator::outputs::Changes;
-use crate::operator::presorting::presorted;
+use crate::operator::presorting::{presorted, sorted};
 use crate::operator::reduce::compose;
 use crate::trace::footprint::{Footprint, NegativeCounter};
 use extent::Extent;
 use order::Ordered;
+use paged::PagedWindows;
 use partition::{Partition, Prefixes, Span, free};
 use plan::lir::WindowPlan;
 use plan::mir::ColumnOrder;
@@ -71,8 +75,14 @@ pub fn keying(input: &Mfp, plan: &WindowPlan) -> Keying {
     let mfp = compose(input, &Vec::from_iter(columns.map(ScalarExpr::Column)));
     match &plan.order_key[..] {
         [] => Keying::split(&mfp, plan.partition_key.len(), false),
+        order if paged::applies(plan) => sorted(mfp, plan.partition_key.len(), order),
         order => presorted(mfp, plan.partition_key.len(), order),
     }
+}
+
+/// The number of changes of a window's trace within the current state version (see `checkpoint`).
+pub fn revision_of_traces(plan: &WindowPlan) -> u64 {
+    u64::from(!plan.order_key.is_empty() && paged::applies(plan))
 }
 
 /// The rows with the functions' values, and errors. Rows that the MFP `above` drops may be missing.
@@ -87,6 +97,10 @@ pub fn window<'s>(
         is_presorted: !plan.order_key.is_empty(),
         ..Windows::new(plan, above, footprint.negative_counter())
     };
+    if paged::applies(plan) {
+        let logic = PagedWindows::new(logic, footprint.group_bytes_max());
+        return maintain(keyed, logic, footprint, name);
+    }
     maintain(keyed, logic, footprint, name)
 }
 
@@ -227,6 +241,15 @@ impl Windows {
         }
     }
 
+    /// A row of the trace without its order key.
+    fn payload<'a>(&self, row: RowRef<'a>) -> RowRef<'a> {
+        if self.is_presorted {
+            ordered::payload(row)
+        } else {
+            row
+        }
+    }
+
     fn begin(&mut self, state: &mut Partition, time: T, out: &mut Changes) -> Phase {
         if !state.is_ordinary() {
             return self.all_rows(state);
@@ -343,12 +366,7 @@ impl GroupLogic for Windows {
     // Under a rank limit, a loaded state may have emitted other rows beyond the limit than the
     // original one. That does no harm, because the consumer drops them.
     fn apply_row(&mut self, state: &mut Partition, row: RowRef<'_>, diff: WideDiff) {
-        let row = if self.is_presorted {
-            ordered::payload(row)
-        } else {
-            row
-        };
-        let row = row.to_row();
+        let row = self.payload(row).to_row();
         let may_fail =
             matches!(&self.shape.strategy, Strategy::Head(limit) if limit.may_overflow(&row));
         let row = self.shape.ordered(row);

@@ -29,6 +29,8 @@ const RUN_PART: usize = 16;
 const RUN_BYTES_MAX: usize = 128 << 20;
 /// State is loaded again only into this fraction of the allowance, so that it is not soon written anew.
 const LOADED_PART: usize = 2;
+/// A group cannot be evicted while it changes, so it may take only this fraction of the allowance.
+const GROUP_PART: usize = 2;
 /// Each kind of job gets a thread for each worker, and these for the jobs that wait for the disk.
 const SPARE_THREADS: usize = 3;
 
@@ -164,6 +166,10 @@ impl WorkerBudget {
     pub(super) fn pause(&self, dataflow: usize) -> PauseGuard {
         lock(&self.backpressure.dataflows).push(dataflow);
         PauseGuard(Arc::clone(&self.backpressure), dataflow)
+    }
+
+    pub(super) fn group_bytes_max(&self) -> usize {
+        self.allowance_bytes.get() / GROUP_PART
     }
 
     /// Whether the files of any dataflow have failed since the last call.

@@ -90,6 +90,16 @@ impl Footprint {
         self.budget.as_ref()
     }
 
+    /// Returns a function for the current size beyond which the state of a single group should leave memory.
+    pub fn group_bytes_max(&self) -> impl Fn() -> usize + use<> {
+        let budget = self.budget.clone();
+        move || {
+            budget
+                .as_ref()
+                .map_or(usize::MAX, |of| of.group_bytes_max())
+        }
+    }
+
     pub fn files(&self) -> Option<&Arc<DataflowFiles>> {
         self.files.as_ref()
     }

@@ -5,6 +5,7 @@ mod aggregates;
 mod checkpoints;
 mod disk;
 mod large_groups;
+mod large_partitions;
 mod multiplicities;
 mod processes;
 mod range_joins;

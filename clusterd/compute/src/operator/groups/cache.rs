@@ -3,8 +3,8 @@
 //! A state leaves the cache while its changes are applied, so none is evicted before its output has been
 //! emitted.
 
+use super::GroupLogic;
 use super::table::Table;
-use super::{GroupLogic, Pages};
 use crate::pace;
 use crate::trace::budget::{Account, Usage};
 use crate::trace::resources::Resources;
@@ -58,7 +58,7 @@ impl<L: GroupLogic> GroupCache<L> {
         let (mut before, mut after) = (0, 0);
         for state in self.table.candidates() {
             before += L::heap_bytes(state);
-            L::pages(state).iter_mut().for_each(Pages::unload);
+            L::unload(state);
             after += L::heap_bytes(state);
         }
         self.bytes = self.bytes - before + after;

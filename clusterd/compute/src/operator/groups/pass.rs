@@ -5,7 +5,8 @@
 
 use super::cache::bytes_of;
 use super::head::Head;
-use super::refill::{GroupRows, Refill};
+use super::refill::Refill;
+use super::stored::GroupRows;
 use super::{GroupLogic, Groups};
 use crate::data::key::Key;
 use crate::data::ordered;
@@ -61,6 +62,8 @@ struct Group<L: GroupLogic> {
     cached: Option<Box<L::State>>,
     phase: Phase,
     time: T,
+    /// The time before, if the group has had one in this pass.
+    emitted_time: Option<T>,
     /// Whether rows have been loaded or applied since the last output.
     is_changed: bool,
     /// See `UNCACHED_ROWS_MAX`.
@@ -178,6 +181,7 @@ impl<L: GroupLogic> Pass<L> {
                     cached,
                     phase,
                     time,
+                    emitted_time: None,
                     is_changed: false,
                     rows: 0,
                     uncached_rows_max,
@@ -213,6 +217,7 @@ impl<L: GroupLogic> Pass<L> {
             cached,
             phase,
             time,
+            emitted_time,
             is_changed,
             rows,
             uncached_rows_max,
@@ -224,18 +229,18 @@ impl<L: GroupLogic> Pass<L> {
             trace,
             ..
         } = groups;
-        if logic.sections().is_some() && matches!(phase, Phase::Settling | Phase::Emitting) {
-            let changes = matches!(phase, Phase::Emitting).then_some(&self.batch);
-            let rows = GroupRows {
-                key,
-                columns,
-                trace,
-                changes,
-                time: *time,
-            };
-            if !self.refill.resume_work(logic, state, &rows, steps)? {
-                return Ok(());
-            }
+        let stored = GroupRows {
+            key,
+            trace,
+            changes: &self.batch,
+            old_time: *emitted_time,
+            new_time: matches!(phase, Phase::Emitting).then_some(*time),
+        };
+        if logic.sections().is_some()
+            && matches!(phase, Phase::Settling | Phase::Emitting)
+            && !(self.refill).resume_work(logic, state, columns, &stored, steps)?
+        {
+            return Ok(());
         }
         match *phase {
             Phase::Loading => {
@@ -297,7 +302,11 @@ impl<L: GroupLogic> Pass<L> {
                 }
             }
             Phase::Emitting => {
-                if !*is_changed || logic.emit_part(columns, state, *time, out, steps) {
+                if !*is_changed
+                    || logic.emit_stored(state, &stored, *time, out, steps)?
+                        && logic.emit_part(columns, state, *time, out, steps)
+                {
+                    *emitted_time = Some(*time);
                     match self.later.last() {
                         Some((next, ..)) => (*phase, *time) = (Phase::Applying, floor.max(*next)),
                         None => *phase = Phase::Done,

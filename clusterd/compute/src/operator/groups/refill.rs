@@ -2,30 +2,15 @@
 
 use super::GroupLogic;
 use super::pages::MissingRows;
-use crate::data::key::Key;
+use super::stored::{RowCursor, StoredRows, Version};
 use crate::data::ordered;
-use crate::data::types::{T, WideDiff};
-use crate::operator::state_trace::StateTrace;
+use crate::data::types::WideDiff;
 use crate::pace::Stall;
-use crate::trace::TraceBatch;
-use crate::trace::chunks::Selection;
-use crate::trace::key_reader::KeyReader;
 use repr::{Row, RowRef};
-
-/// The rows that one group has at some time.
-pub struct GroupRows<'a> {
-    pub key: &'a Key,
-    /// The key as the logic sees it.
-    pub columns: &'a Row,
-    pub trace: &'a StateTrace,
-    /// Changes that are not in the trace yet.
-    pub changes: Option<&'a TraceBatch>,
-    pub time: T,
-}
 
 #[derive(Default)]
 pub struct Refill {
-    current: Option<(Gap, KeyReader)>,
+    current: Option<(Gap, Box<dyn RowCursor>)>,
 }
 
 /// Rows that a state lacks.
@@ -42,28 +27,22 @@ impl Refill {
         &mut self,
         logic: &L,
         state: &mut L::State,
-        rows: &GroupRows<'_>,
+        key: &Row,
+        rows: &dyn StoredRows,
         steps: &mut usize,
     ) -> Result<bool, Stall> {
         loop {
-            if let Some((gap, reader)) = &mut self.current {
-                let add = |row: RowRef<'_>, updates: &[(T, WideDiff)]| {
-                    let applied = updates.iter().filter(|(time, _)| *time <= rows.time);
-                    let count = applied.fold(WideDiff::ZERO, |sum, (_, diff)| sum + *diff);
-                    gap.fill::<L>(state, row, count)
-                };
-                let from = (rows.key.as_ref(), Some(gap.start().as_ref()));
-                if !reader.read_while(from, steps, add)? {
+            if let Some((gap, cursor)) = &mut self.current {
+                if !cursor.read_while(steps, &mut |row, count| gap.fill::<L>(state, row, count))? {
                     return Ok(false);
                 }
                 if let Gap::Page(number, added) = gap {
                     L::pages(state)[*number].close(added);
                 }
             }
-            self.current = Gap::next(logic, rows.columns, state).map(|gap| {
-                let selection = || Selection::ValuesFrom(rows.key.clone(), gap.start().clone());
-                let reader = rows.trace.read_with(rows.changes, selection);
-                (gap, reader)
+            self.current = Gap::next(logic, key, state).map(|gap| {
+                let cursor = rows.open(Version::New, gap.start().clone());
+                (gap, cursor)
             });
             if self.current.is_none() {
                 return Ok(true);

@@ -9,7 +9,7 @@ use crate::operator::outputs::Changes;
 use crate::operator::sorted_rows::{Position, SortedRows};
 use crate::pace;
 use plan::window::{PARTITION_ROWS_MAX, Prefix};
-use repr::{Row, RowPacker, RowRef, SqlError};
+use repr::{Diff, Row, RowPacker, RowRef, SqlError};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -96,6 +96,11 @@ impl Partition {
     /// Whether rows that are not looked at cannot give the partition a new error.
     pub fn is_ordinary(&self) -> bool {
         self.exceptional == 0 && self.copies <= PARTITION_ROWS_MAX as u64
+    }
+
+    /// The sum of the counts of all rows, if the partition is ordinary.
+    pub fn ordinary_copies(&self) -> Option<Diff> {
+        self.is_ordinary().then_some(self.copies as Diff)
     }
 
     /// Forgets which rows are up to date.

@@ -18,10 +18,12 @@ use plan::agg::AggregateFunc;
 use plan::lir::WindowPlan;
 use plan::window::{Operand, ValueFunc};
 use plan::{KnownFunc, Mfp, ScalarExpr, WindowFunc};
-use repr::{Datum, Row};
+use repr::{Datum, Row, RowRef};
 
 pub(super) struct RankLimit {
     kind: Kind,
+    /// The number of the function that is limited.
+    function: usize,
     /// The greatest rank that is kept; at least 1, so that errors at the first row are found.
     rank_max: usize,
     /// The arguments of sums.
@@ -39,18 +41,20 @@ impl RankLimit {
     pub fn new(plan: &WindowPlan, above: &Mfp) -> Option<RankLimit> {
         let limits = above.predicates.iter().filter_map(|(_, predicate)| {
             let (column, rank_max) = upper_bound(predicate)?;
-            let func = &plan.functions.get(column.checked_sub(plan.arity)?)?.func;
+            let function = column.checked_sub(plan.arity)?;
+            let func = &plan.functions.get(function)?.func;
             let kinds = [
                 (WindowFunc::RowNumber, Kind::RowNumber),
                 (WindowFunc::Rank, Kind::Rank),
                 (WindowFunc::DenseRank, Kind::DenseRank),
             ];
             let (_, kind) = kinds.iter().find(|(ranking, _)| ranking == func)?;
-            Some((*kind, usize::try_from(rank_max.max(1)).ok()?))
+            Some((*kind, function, usize::try_from(rank_max.max(1)).ok()?))
         });
-        let (kind, rank_max) = limits.min_by_key(|(_, rank_max)| *rank_max)?;
+        let (kind, function, rank_max) = limits.min_by_key(|(.., rank_max)| *rank_max)?;
         Some(RankLimit {
             kind,
+            function,
             rank_max,
             summed: summed(plan)?,
         })
@@ -64,6 +68,11 @@ impl RankLimit {
             Kind::Rank => is_peer_of_previous || position <= self.rank_max,
             Kind::DenseRank => group <= self.rank_max,
         }
+    }
+
+    /// Whether the consumer drops a row with these values of the functions, and so all later rows.
+    pub fn drops(&self, values: RowRef<'_>) -> bool {
+        values.column(self.function).unwrap_int64() as usize > self.rank_max
     }
 
     /// False if no sum overflows over `PARTITION_ROWS_MAX` rows like this one.

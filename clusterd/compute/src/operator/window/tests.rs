@@ -9,15 +9,15 @@ use repr::{Datum, Diff, Numeric, RowPacker, RowRef, SqlType};
 use std::collections::BTreeMap;
 
 const KEY: usize = 0;
-const INT: usize = 1;
-const FLOAT: usize = 2;
+pub(super) const INT: usize = 1;
+pub(super) const FLOAT: usize = 2;
 const NUMERIC: usize = 3;
 /// What RANGE offsets reach: 3 before the key, 1 before it, and 2 behind it.
-const REACHES: [usize; 3] = [4, 5, 6];
-const ARITY: usize = 7;
+pub(super) const REACHES: [usize; 3] = [4, 5, 6];
+pub(super) const ARITY: usize = 7;
 
 /// `skew` is added to what the row reaches.
-fn row(key: Option<i64>, value: Option<i32>, float: f64, skew: i64) -> Row {
+pub(super) fn row(key: Option<i64>, value: Option<i32>, float: f64, skew: i64) -> Row {
     let reach = |by: i64| key.map_or(Datum::Null, |k| Datum::Numeric((k + by + skew).into()));
     let numeric = |n: i32| Numeric::from_parts(n.into(), u16::from(n == 3)).unwrap();
     Row::pack_slice(&[
@@ -35,11 +35,16 @@ fn int4(n: i32) -> Operand {
     Operand::constant(Datum::Int32(n), SqlType::Int32)
 }
 
-fn int8(n: usize) -> Operand {
+pub(super) fn int8(n: usize) -> Operand {
     Operand::constant(Datum::Int64(n as i64), SqlType::Int64)
 }
 
-fn over(func: WindowFunc, column: usize, units: FrameUnits, bounds: [Bound; 2]) -> WindowExpr {
+pub(super) fn over(
+    func: WindowFunc,
+    column: usize,
+    units: FrameUnits,
+    bounds: [Bound; 2],
+) -> WindowExpr {
     let [start, end] = bounds;
     let frame = Frame {
         units,
@@ -51,12 +56,12 @@ fn over(func: WindowFunc, column: usize, units: FrameUnits, bounds: [Bound; 2]) 
     WindowExpr { func, args, frame }
 }
 
-fn plain(func: WindowFunc, args: Vec<Operand>) -> WindowExpr {
+pub(super) fn plain(func: WindowFunc, args: Vec<Operand>) -> WindowExpr {
     let frame = Frame::default();
     WindowExpr { func, args, frame }
 }
 
-fn plan_of(functions: Vec<WindowExpr>, desc: bool) -> WindowPlan {
+pub(super) fn plan_of(functions: Vec<WindowExpr>, desc: bool) -> WindowPlan {
     WindowPlan {
         arity: ARITY,
         partition_key: vec![],
@@ -70,7 +75,7 @@ fn plan_of(functions: Vec<WindowExpr>, desc: bool) -> WindowPlan {
 }
 
 /// Keeps the rows whose first function is at most `n`.
-fn at_most(plan: &WindowPlan, n: i64) -> Mfp {
+pub(super) fn at_most(plan: &WindowPlan, n: i64) -> Mfp {
     let n = ScalarExpr::literal(Datum::Int64(n), SqlType::Int64);
     let args = vec![ScalarExpr::Column(ARITY), n];
     let predicate = ScalarExpr::call(Func::get("le"), args, SqlType::Bool);
@@ -80,9 +85,9 @@ fn at_most(plan: &WindowPlan, n: i64) -> Mfp {
     }
 }
 
-type Counts = BTreeMap<Row, Diff>;
+pub(super) type Counts = BTreeMap<Row, Diff>;
 
-fn add(counts: &mut Counts, row: Row, diff: Diff) {
+pub(super) fn add(counts: &mut Counts, row: Row, diff: Diff) {
     let count = counts.entry(row.clone()).or_default();
     *count += diff;
     if *count == 0 {
@@ -144,7 +149,7 @@ impl window::Partition for Sorted<'_> {
 }
 
 /// The output as a query computes it.
-fn from_scratch(plan: &WindowPlan, rows: &[Row]) -> Result<Counts, SqlError> {
+pub(super) fn from_scratch(plan: &WindowPlan, rows: &[Row]) -> Result<Counts, SqlError> {
     let mut sorted = Sorted(rows.iter().map(Row::as_ref).collect());
     (sorted.0).sort_by(|l, r| window::compare_rows(&plan.order_key, *l, *r));
     let mut evaluation = Evaluation::new(spec(plan));
@@ -249,7 +254,7 @@ fn random_rank(random: &mut Random) -> WindowFunc {
 
 /// `nulls`: how many of six values are NULL. `is_wild`: some rows make sums overflow, or reach less
 /// far than earlier rows.
-fn random_row(random: &mut Random, keys: usize, nulls: usize, is_wild: bool) -> Row {
+pub(super) fn random_row(random: &mut Random, keys: usize, nulls: usize, is_wild: bool) -> Row {
     let key = (random.below(20) > 0).then(|| random.below(keys) as i64);
     let value = (random.below(6) >= nulls).then(|| random.pick(&[0, 0, 0, 1, -1, 3, 8, 20]));
     let (float, skew) = match random.below(40) {
@@ -281,16 +286,22 @@ fn changes_give_what_a_query_computes_with_more_seeds() {
 
 /// The kind of functions that a window has at least.
 #[derive(Clone, Copy, PartialEq)]
-enum Functions {
+pub(super) enum Functions {
     Any,
     IgnoringNulls,
     Sliding,
 }
 
-/// Checkpoints are dense and any share of changes is followed, so small partitions are cut, too.
-fn check_random_windows(seeds: std::ops::Range<u64>, wanted: Functions) {
-    for seed in seeds {
-        let random = &mut Random(seed);
+pub(super) struct RandomWindow {
+    pub plan: WindowPlan,
+    /// For the first function.
+    pub limit: Option<i64>,
+    /// See [`random_row`].
+    pub nulls: usize,
+}
+
+impl RandomWindow {
+    pub fn new(random: &mut Random, wanted: Functions) -> RandomWindow {
         let kind = random.below(10);
         let functions = (0..1 + random.below(2)).map(|_| random_function(random, kind == 0));
         let mut functions: Vec<_> = functions.collect();
@@ -309,6 +320,15 @@ fn check_random_windows(seeds: std::ops::Range<u64>, wanted: Functions) {
             functions.insert(0, plain(random_rank(random), vec![]));
         }
         let plan = plan_of(functions, random.below(3) == 0);
+        RandomWindow { plan, limit, nulls }
+    }
+}
+
+/// Checkpoints are dense and any share of changes is followed, so small partitions are cut, too.
+fn check_random_windows(seeds: std::ops::Range<u64>, wanted: Functions) {
+    for seed in seeds {
+        let random = &mut Random(seed);
+        let RandomWindow { plan, limit, nulls } = RandomWindow::new(random, wanted);
         let above = limit.map(|n| at_most(&plan, n));
         let mut driver = Driver::new(&plan, above.as_ref());
         driver.windows.shape.checkpoint_rows = 1 + random.below(6);

@@ -57,6 +57,23 @@ fn window(
     (Node::Window { input, plan }, outputs)
 }
 
+/// Functions that read a few rows and a checkpoint, in an order whose first bytes decide nothing if the texts
+/// have a common prefix.
+pub fn by_text_and_number() -> (Node, usize) {
+    let column = Operand::Column;
+    let (start, end) = (Bound::Preceding(rows(2)), Bound::Following(rows(1)));
+    let functions = vec![
+        function(WindowFunc::Lag, vec![column(1)], Frame::default()),
+        function(WindowFunc::FirstValue, vec![column(1)], Frame::default()),
+        function(
+            WindowFunc::Aggregate(AggregateFunc::SumInt8),
+            vec![column(1)],
+            frame(FrameUnits::Rows, start, end, Exclude::NoOthers),
+        ),
+    ];
+    window(get(1), &[0], &[(3, true), (1, false)], functions)
+}
+
 /// Functions that look at the whole partition.
 fn ranks() -> (Node, usize) {
     let column = Operand::Column;

@@ -1,0 +1,402 @@
+//! Consecutive rows of one version of a paged partition, which move forward with a sweep.
+//!
+//! For each page, an excerpt drops the rows that its *targets* do not read, reads the targets and the context
+//! behind them, and then computes one target after the other. Every step can pause and is then called again.
+//!
+//! ```text
+//! lag(v), sum(v) OVER (ORDER BY t ROWS UNBOUNDED PRECEDING)
+//!
+//! prefix of 1 2 [ 3 4 ( 5 6 7 ) 8 ]          [ excerpt ( targets ) ]; 3 and 8 are too far
+//! ```
+
+use super::outline::{End, Start};
+use super::{Pause, Work, stored_row};
+use crate::data::packed::{Entry, ListBuilder};
+use crate::data::types::WideDiff;
+use crate::operator::groups::{RowCursor, Version};
+use crate::operator::window::Strategy;
+use crate::operator::window::extent::{Margin, Side};
+use crate::operator::window::order::Ordered;
+use crate::operator::window::partition::{free, shared_bytes};
+use plan::guarded;
+use plan::window::{self, Evaluation, PARTITION_ROWS_MAX, Prefix};
+use repr::{Diff, Row, RowRef};
+use std::rc::Rc;
+
+pub(super) struct Excerpt {
+    /// `None` at the end of the partition.
+    cursor: Option<Box<dyn RowCursor>>,
+    rows: Rows,
+    /// Where `rows` begin.
+    start: Start,
+    /// Of the rows before.
+    prefix: Prefix,
+    /// The index of the next target.
+    next: usize,
+    stage: Stage,
+}
+
+#[derive(Default)]
+struct Rows {
+    /// Each with the position behind its last copy.
+    rows: Vec<(Rc<Ordered>, usize)>,
+    /// The position of the first row. Positions count copies, from where the cursor began.
+    first_position: usize,
+    bytes: usize,
+}
+
+/// How far the current page is.
+enum Stage {
+    Begun,
+    /// Walks back over the context. The rows from this index on are in it.
+    WalkingBack(Margin, usize),
+    /// Walks on to the first peer of the row at this index.
+    Separating(usize),
+    /// Takes the rows before the index `kept` into a copy of the prefix.
+    Summarizing {
+        prefix: Prefix,
+        index: usize,
+        kept: usize,
+    },
+    Trimmed,
+    /// Walks over the context behind the targets, and is at `index`.
+    WalkingOn {
+        margin: Margin,
+        index: usize,
+        end: usize,
+    },
+    Computing(Box<Targets>),
+}
+
+struct Targets {
+    /// The index behind the last one.
+    end: usize,
+    /// The index of the first row behind the context.
+    context_end: usize,
+    evaluation: Evaluation,
+    /// The values of the copies of the next target, as far as they have been computed.
+    values: Vec<(Row, Diff)>,
+    computed_copies: usize,
+}
+
+impl Rows {
+    fn len(&self) -> usize {
+        self.rows.len()
+    }
+
+    fn get(&self, index: usize) -> Option<&Rc<Ordered>> {
+        self.rows.get(index).map(|(row, _)| row)
+    }
+
+    fn at(&self, index: usize) -> &Rc<Ordered> {
+        &self.rows[index].0
+    }
+
+    /// The number of copies before the row at an index.
+    fn position(&self, index: usize) -> usize {
+        (index.checked_sub(1)).map_or(0, |before| self.rows[before].1 - self.first_position)
+    }
+
+    fn copies(&self, index: usize) -> usize {
+        self.position(index + 1) - self.position(index)
+    }
+
+    /// The index of the first row that is not before a place.
+    fn index_of(&self, end: &End) -> usize {
+        (self.rows).partition_point(|(row, _)| end.as_ref().is_none_or(|end| row < end))
+    }
+
+    fn drop_first(&mut self, count: usize) {
+        self.first_position += self.position(count);
+        let dropped = Vec::from_iter(self.rows.drain(..count));
+        self.bytes -= (dropped.iter().map(|(row, _)| shared_bytes(row))).sum::<usize>();
+        free(dropped);
+    }
+}
+
+impl window::Partition for Rows {
+    fn count(&self) -> usize {
+        self.position(self.len())
+    }
+
+    fn row(&self, position: usize) -> RowRef<'_> {
+        let index = if self.count() == self.len() {
+            position
+        } else {
+            (self.rows).partition_point(|(_, end)| *end <= self.first_position + position)
+        };
+        self.at(index).row.as_ref()
+    }
+}
+
+impl Drop for Rows {
+    fn drop(&mut self) {
+        free(std::mem::take(&mut self.rows));
+    }
+}
+
+impl Excerpt {
+    pub fn open(version: Version, start: Start, prefix: Prefix, work: &Work<'_>) -> Excerpt {
+        let first = start.as_deref().map_or_else(Row::empty, stored_row);
+        Excerpt {
+            cursor: Some(work.rows.open(version, first)),
+            rows: Rows::default(),
+            start,
+            prefix,
+            next: 0,
+            stage: Stage::Begun,
+        }
+    }
+
+    pub fn start(&self) -> &Start {
+        &self.start
+    }
+
+    pub fn prefix(&self) -> &Prefix {
+        &self.prefix
+    }
+
+    pub fn heap_bytes(&self) -> usize {
+        self.rows.bytes + size_of_val(&self.rows.rows[..])
+    }
+
+    /// Reads until `is_enough` holds for the rows, or the partition ends.
+    fn read(
+        &mut self,
+        is_enough: impl Fn(&Rows) -> bool,
+        work: &mut Work<'_>,
+    ) -> Result<(), Pause> {
+        let rows = &mut self.rows;
+        let Some(cursor) = self.cursor.as_mut().filter(|_| !is_enough(rows)) else {
+            return Ok(());
+        };
+        let (windows, extent) = (&*work.windows, &work.layout.extent);
+        let mut is_ordinary = true;
+        let is_done = cursor.read_while(work.steps, &mut |row, count| {
+            if count == WideDiff::ZERO {
+                return true;
+            }
+            let row = windows.shape.shared(windows.payload(row));
+            let last = rows.rows.last();
+            let position = last.map_or(rows.first_position, |(_, end)| *end);
+            let end = position as i128 + count.get().min(i64::MAX.into());
+            is_ordinary = count.get() > 0
+                && end <= PARTITION_ROWS_MAX as i128
+                && last.is_none_or(|(last, _)| extent.is_monotonic(last, &row))
+                && !matches!(&windows.shape.strategy, Strategy::Head(of) if of.may_overflow(&row.row));
+            if is_ordinary {
+                rows.bytes += shared_bytes(&row);
+                rows.rows.push((row, end as usize));
+            }
+            is_ordinary && !is_enough(rows)
+        })?;
+        match (is_ordinary, is_done) {
+            (false, _) => return Err(Pause::GivenUp),
+            (true, false) => return Err(Pause::OutOfSteps),
+            (true, true) => self.cursor.take_if(|_| !is_enough(rows)),
+        };
+        Ok(())
+    }
+
+    /// Moves to the first row from a place on, and drops the rows before its context.
+    pub fn begin_page(&mut self, start: &Start, work: &mut Work<'_>) -> Result<(), Pause> {
+        let layout = work.layout;
+        let extent = &layout.extent;
+        loop {
+            let rows = &mut self.rows;
+            self.stage = match &mut self.stage {
+                Stage::Begun => {
+                    let is_target = |row: &Rc<Ordered>| start.as_ref().is_none_or(|at| row >= at);
+                    let has_target =
+                        |rows: &Rows| rows.rows.last().is_some_and(|l| is_target(&l.0));
+                    self.read(has_target, work)?;
+                    self.next = self.rows.rows.partition_point(|(row, _)| !is_target(row));
+                    self.rows.get(self.next).map_or(Stage::Trimmed, |first| {
+                        Stage::WalkingBack(Margin::context(extent, first, Side::Before), self.next)
+                    })
+                }
+                Stage::WalkingBack(_, 0) if self.start.is_none() => Stage::Trimmed,
+                // Only a row that reaches further back than a deleted one before it can get here.
+                Stage::WalkingBack(_, 0) => return Err(Pause::GivenUp),
+                Stage::WalkingBack(margin, index) => {
+                    work.take_step()?;
+                    *index -= 1;
+                    if margin.admits(extent, rows.at(*index), rows.copies(*index)) {
+                        continue;
+                    }
+                    Stage::Separating(*index)
+                }
+                Stage::Separating(0) => Stage::Trimmed,
+                Stage::Separating(index) => {
+                    work.take_step()?;
+                    if !extent.may_separate(rows.at(*index - 1), rows.at(*index)) {
+                        *index -= 1;
+                        continue;
+                    }
+                    Stage::Summarizing {
+                        prefix: self.prefix.clone(),
+                        index: 0,
+                        kept: *index,
+                    }
+                }
+                Stage::Summarizing {
+                    prefix,
+                    index,
+                    kept,
+                } => {
+                    // If a sum overflows, the rows stay: they may be in no frame.
+                    if summarize(prefix, rows, index, *kept, work)? {
+                        std::mem::swap(&mut self.prefix, prefix);
+                        self.start = Some(Rc::clone(rows.at(*kept)));
+                        self.next -= *kept;
+                        rows.drop_first(*kept);
+                    }
+                    Stage::Trimmed
+                }
+                Stage::Trimmed | Stage::WalkingOn { .. } | Stage::Computing(_) => return Ok(()),
+            };
+        }
+    }
+
+    /// Where a page should end that must end at `end`: after `rows` rows if it would have twice as many.
+    pub fn page_end(&mut self, end: &End, rows: usize, work: &mut Work<'_>) -> Result<End, Pause> {
+        let len_max = self.next + 2 * rows;
+        let has_end = |read: &Rows| {
+            let last = read.rows.last().zip(end.as_ref());
+            read.len() > len_max || last.is_some_and(|((last, _), end)| last >= end)
+        };
+        self.read(has_end, work)?;
+        Ok(if self.rows.index_of(end) > len_max {
+            Some(Rc::clone(self.rows.at(self.next + rows)))
+        } else {
+            end.clone()
+        })
+    }
+
+    /// Makes the rows before `end` the targets, and reads the context behind them.
+    pub fn read_context(&mut self, end: &End, work: &mut Work<'_>) -> Result<Context, Pause> {
+        let layout = work.layout;
+        let extent = &layout.extent;
+        loop {
+            if let Stage::WalkingOn { index, .. } = self.stage {
+                self.read(|rows| rows.len() > index, work)?;
+            }
+            let rows = &self.rows;
+            let (end, context_end) = match &mut self.stage {
+                Stage::Trimmed => match rows.index_of(end) {
+                    end if end == self.next => (end, end),
+                    end => {
+                        let margin = Margin::context(extent, rows.at(end - 1), Side::After);
+                        let index = end;
+                        self.stage = Stage::WalkingOn { margin, index, end };
+                        continue;
+                    }
+                },
+                Stage::WalkingOn { margin, index, end } => {
+                    work.take_step()?;
+                    let is_near = |row| margin.admits(extent, row, rows.copies(*index));
+                    if rows.get(*index).is_some_and(is_near) {
+                        *index += 1;
+                        continue;
+                    }
+                    (*end, *index)
+                }
+                Stage::Computing(targets) => {
+                    return Ok(Context {
+                        targets: targets.end - self.next,
+                        rows: self.next + targets.context_end - targets.end,
+                        last: rows.get(targets.context_end).cloned(),
+                    });
+                }
+                Stage::Begun
+                | Stage::WalkingBack(..)
+                | Stage::Separating(_)
+                | Stage::Summarizing { .. } => unreachable!("the page has begun"),
+            };
+            let (prefix, first) = (self.prefix.clone(), rows.position(self.next));
+            self.stage = Stage::Computing(Box::new(Targets {
+                end,
+                context_end,
+                evaluation: Evaluation::resume(work.shape().spec(), prefix, first),
+                values: vec![],
+                computed_copies: 0,
+            }));
+        }
+    }
+
+    /// The next target of the page.
+    pub fn target(&self) -> Option<&Rc<Ordered>> {
+        matches!(&self.stage, Stage::Computing(targets) if self.next < targets.end)
+            .then(|| self.rows.at(self.next))
+    }
+
+    /// Computes the values of the next target's copies.
+    pub fn compute_target(&mut self, work: &mut Work<'_>) -> Result<(), Pause> {
+        let Stage::Computing(targets) = &mut self.stage else {
+            unreachable!("there is a target")
+        };
+        let (spec, packer) = (work.windows.shape.spec(), &mut work.windows.packer);
+        while targets.computed_copies < self.rows.copies(self.next) {
+            packer.clear();
+            let evaluation = &mut targets.evaluation;
+            let is_computed = guarded(|| evaluation.next(spec, &self.rows, work.steps, packer));
+            if !is_computed.map_err(|_| Pause::GivenUp)? {
+                return Err(Pause::OutOfSteps);
+            }
+            targets.computed_copies += 1;
+            match targets.values.last_mut() {
+                Some((last, copies)) if last.as_ref() == packer.as_row_ref() => *copies += 1,
+                Some(_) | None => targets.values.push((packer.finish_row(), 1)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves the computed values to a list, and goes on to the next target.
+    pub fn take_values(&mut self, list: &mut ListBuilder) {
+        let Stage::Computing(targets) = &mut self.stage else {
+            unreachable!("there is a target")
+        };
+        for (values, copies) in targets.values.drain(..) {
+            list.push(Entry::new(values.as_ref(), copies.into()));
+        }
+        targets.computed_copies = 0;
+        self.next += 1;
+    }
+
+    pub fn end_page(&mut self) {
+        self.stage = Stage::Begun;
+    }
+}
+
+/// The rows that the targets of a page read.
+pub(super) struct Context {
+    pub targets: usize,
+    /// The number of rows on both sides of the targets.
+    pub rows: usize,
+    /// The first row behind them, unless the partition ends before.
+    pub last: Option<Rc<Ordered>>,
+}
+
+/// Takes the rows from `index` up to `end` into a prefix. Returns false if that fails.
+fn summarize(
+    prefix: &mut Prefix,
+    rows: &Rows,
+    index: &mut usize,
+    end: usize,
+    work: &mut Work<'_>,
+) -> Result<bool, Pause> {
+    while prefix.is_needed() && *index < end {
+        work.take_step()?;
+        let row = rows.at(*index).row.as_ref();
+        let mut previous = index.checked_sub(1).map(|at| rows.at(at).row.as_ref());
+        for _ in 0..rows.copies(*index) {
+            if guarded(|| prefix.push(work.shape().spec(), previous, row)).is_err() {
+                return Ok(false);
+            }
+            previous = Some(row);
+        }
+        *index += 1;
+    }
+    Ok(true)
+}
