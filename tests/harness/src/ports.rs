@@ -60,7 +60,9 @@ fn probe_tcp(addr: SocketAddr) -> io::Result<Socket> {
 /// Any bound UDP socket would exclude the server, so this reads the kernel's table instead.
 #[cfg(target_os = "linux")]
 fn is_udp_free(addr: SocketAddr) -> bool {
-    let table = std::fs::read_to_string("/proc/net/udp").expect("the table of UDP sockets");
+    let mut table = std::fs::read_to_string("/proc/net/udp").expect("the table of UDP sockets");
+    // A socket of IPv6 may also take the port of IPv4. A kernel without IPv6 has no such table.
+    table.extend(std::fs::read_to_string("/proc/net/udp6"));
     let port = format!(":{:04X}", addr.port());
     let mut bound = table
         .lines()

@@ -110,6 +110,16 @@ pub trait GroupLogic: 'static {
         Self::pages(state).iter_mut().for_each(Pages::unload);
     }
 
+    /// The bytes that `unload` would free, if that is worth it even for the only group of an operator.
+    fn unloadable_bytes(_state: &Self::State) -> usize {
+        0
+    }
+
+    /// The work of loading an evicted state again, as the bytes of a state that takes as long.
+    fn eviction_cost(state: &Self::State) -> usize {
+        Self::heap_bytes(state)
+    }
+
     /// `None` if states have all rows of their groups.
     fn sections(&self) -> Option<Sections> {
         None

@@ -20,6 +20,8 @@ pub struct GroupCache<L: GroupLogic> {
     groups: usize,
     /// Of the keys and the states.
     bytes: usize,
+    /// See [`GroupLogic::unloadable_bytes`].
+    unloadable_bytes: usize,
     account: Rc<Account>,
 }
 
@@ -29,6 +31,7 @@ impl<L: GroupLogic> GroupCache<L> {
             table: Table::new(),
             groups: 0,
             bytes: 0,
+            unloadable_bytes: 0,
             account: resources.new_account(),
         }
     }
@@ -45,12 +48,14 @@ impl<L: GroupLogic> GroupCache<L> {
     pub fn insert(&mut self, key: Row, state: Box<L::State>) {
         self.groups += 1;
         self.bytes += bytes_of::<L>(&key, &state);
+        self.unloadable_bytes += L::unloadable_bytes(&state);
         self.table.insert(key, state);
     }
 
     fn subtract(&mut self, key: &Row, state: &L::State) {
         self.groups -= 1;
         self.bytes -= bytes_of::<L>(key, state);
+        self.unloadable_bytes -= L::unloadable_bytes(state);
     }
 
     /// A page is much quicker to read again than its group. Returns whether that has freed enough for now.
@@ -58,6 +63,7 @@ impl<L: GroupLogic> GroupCache<L> {
         let (mut before, mut after) = (0, 0);
         for state in self.table.candidates() {
             before += L::heap_bytes(state);
+            self.unloadable_bytes -= L::unloadable_bytes(state);
             L::unload(state);
             after += L::heap_bytes(state);
         }
@@ -68,10 +74,9 @@ impl<L: GroupLogic> GroupCache<L> {
     /// Evicts small groups if the worker has asked for memory. `other_bytes` are those of the states that
     /// are not in the cache.
     pub fn account_memory(&mut self, other_bytes: usize) {
-        if self.account.take_eviction() && self.groups > 1 && !self.unload_pages() {
-            let evicted = self
-                .table
-                .remove_light(|(key, state)| bytes_of::<L>(key, state));
+        if self.account.take_eviction() && !self.unload_pages() && self.groups > 1 {
+            let cost = |(_, state): &(Row, Box<L::State>)| L::eviction_cost(state);
+            let evicted = self.table.remove_light(cost);
             evicted
                 .iter()
                 .for_each(|(key, state)| self.subtract(key, state));
@@ -83,7 +88,7 @@ impl<L: GroupLogic> GroupCache<L> {
             evictable_bytes: if self.groups > 1 {
                 self.bytes / EVICTED_PART
             } else {
-                0
+                self.unloadable_bytes
             },
             ..Usage::default()
         });

@@ -62,7 +62,7 @@ struct Group<L: GroupLogic> {
     cached: Option<Box<L::State>>,
     phase: Phase,
     time: T,
-    /// The time before, if the group has had one in this pass.
+    /// The last time at which this pass has emitted the group's output.
     emitted_time: Option<T>,
     /// Whether rows have been loaded or applied since the last output.
     is_changed: bool,

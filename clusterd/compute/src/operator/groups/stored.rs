@@ -12,7 +12,7 @@ use repr::{Row, RowRef};
 /// One of the two states of a group whose difference is being emitted.
 #[derive(Clone, Copy)]
 pub enum Version {
-    /// Its output has been emitted.
+    /// The rows whose output has been emitted.
     Old,
     New,
 }

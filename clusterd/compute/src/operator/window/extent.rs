@@ -86,6 +86,11 @@ impl Extent {
         self.before.rows != UNLIMITED && self.after.rows != UNLIMITED
     }
 
+    /// Whether a function reads the peers of a row.
+    pub fn has_peers(&self) -> bool {
+        self.has_peers
+    }
+
     /// Whether a slice may begin between these two rows.
     pub fn may_separate(&self, earlier: &Ordered, later: &Ordered) -> bool {
         !self.has_peers || !self.are_peers(earlier, later)

@@ -17,6 +17,7 @@
 //! outline is empty at first, so the first sweep covers all rows. A sweep gives up where an ordinary partition
 //! would compute all its rows, as at an error. The partition then returns to memory (`reload.rs`).
 
+mod bounds;
 mod excerpt;
 mod outline;
 mod reload;
@@ -33,11 +34,12 @@ use crate::data::types::{T, WideDiff};
 use crate::operator::groups::{GroupLogic, StoredRows};
 use crate::operator::outputs::Changes;
 use crate::pace::Stall;
+use bounds::{BoundedRows, Bounds};
 use outline::Outline;
 use plan::lir::WindowPlan;
 use plan::window::{PARTITION_ROWS_MAX, Prefix};
 use reload::Reload;
-use repr::{Row, RowRef};
+use repr::{Diff, Row, RowRef};
 use sweep::Sweep;
 
 /// A page has up to twice as many rows, unless its frames are wider.
@@ -49,19 +51,24 @@ const COMPUTED_ROW_BYTES: usize = 100;
 
 /// Whether the partitions of a window may be paged: no function needs all their rows.
 pub(super) fn applies(plan: &WindowPlan) -> bool {
-    !totals::applies(plan) && Prefix::new(spec(plan)).is_some() && Extent::new(plan).is_limited()
+    let extent = Extent::new(plan);
+    let are_all_peers = plan.order_key.is_empty() && extent.has_peers();
+    !totals::applies(plan)
+        && Prefix::new(spec(plan)).is_some()
+        && extent.is_limited()
+        && !are_all_peers
 }
 
 pub(super) struct PagedWindows {
     windows: Windows,
-    layout: Layout,
+    paged_shape: PagedShape,
     /// Returns the size from which a partition is paged.
     bytes_max: Box<dyn Fn() -> usize>,
 }
 
-/// What is the same for all paged partitions, beside their [`Shape`].
-struct Layout {
-    /// Unlike that of the shape, it includes the frames of sliding functions.
+/// The properties that all paged partitions of a window share, beside their [`Shape`].
+struct PagedShape {
+    /// This extent includes the frames of sliding functions, which the shape's leaves out.
     extent: Extent,
     /// The prefix of no row.
     empty: Prefix,
@@ -70,31 +77,32 @@ struct Layout {
 
 pub(super) enum State {
     InMemory(Partition),
-    Paged(Box<Paged>),
+    Paged(Box<PagedPartition>),
     Reloading(Box<Reload>),
-    /// In memory, because a sweep has given up.
+    /// In memory until the cause is gone for which a sweep has given up.
     Pinned(Partition),
 }
 
-pub(super) struct Paged {
+pub(super) struct PagedPartition {
     outline: Outline,
+    bounds: Bounds,
     /// The sum of the counts of all rows.
     copies: WideDiff,
     /// Set while changes are being emitted.
     sweep: Option<Sweep>,
 }
 
-/// Why a sweep returns before its end.
-enum Pause {
+/// The reason for which a sweep returns before its end.
+enum Interruption {
     OutOfSteps,
-    Stalled(Stall),
+    Stall(Stall),
     /// The partition may have an error, or cannot be computed page by page.
-    GivenUp,
+    Irregularity,
 }
 
-impl From<Stall> for Pause {
-    fn from(stall: Stall) -> Pause {
-        Pause::Stalled(stall)
+impl From<Stall> for Interruption {
+    fn from(stall: Stall) -> Interruption {
+        Interruption::Stall(stall)
     }
 }
 
@@ -105,15 +113,24 @@ impl Default for State {
 }
 
 impl State {
+    /// The partition and its number of copies, if it is in memory and may leave it.
+    fn pageable(&self) -> Option<(&Partition, Diff)> {
+        let State::InMemory(partition) = self else {
+            return None;
+        };
+        let may_leave = partition.rows.len() >= PAGED_ROWS_MIN && partition.error.is_none();
+        Some((
+            partition,
+            partition.ordinary_copies().filter(|_| may_leave)?,
+        ))
+    }
+
     /// Drops the rows of a large partition. Changes that have not been emitted are found by the first sweep.
     fn page(&mut self) {
-        if let State::InMemory(partition) = self
-            && partition.rows.len() >= PAGED_ROWS_MIN
-            && partition.error.is_none()
-            && let Some(copies) = partition.ordinary_copies()
-        {
-            *self = State::Paged(Box::new(Paged {
+        if let Some((_, copies)) = self.pageable() {
+            *self = State::Paged(Box::new(PagedPartition {
                 outline: Outline::default(),
+                bounds: Bounds::default(),
                 copies: copies.into(),
                 sweep: None,
             }));
@@ -126,7 +143,7 @@ impl PagedWindows {
     pub fn new(windows: Windows, bytes_max: impl Fn() -> usize + 'static) -> PagedWindows {
         let plan = &windows.shape.plan;
         PagedWindows {
-            layout: Layout {
+            paged_shape: PagedShape {
                 extent: Extent::new(plan),
                 empty: Prefix::new(spec(plan)).expect("the window can be paged"),
                 page_rows: PAGE_ROWS,
@@ -138,17 +155,19 @@ impl PagedWindows {
 
     fn sweep(
         &mut self,
-        paged: &mut Paged,
+        paged: &mut PagedPartition,
         rows: &dyn StoredRows,
         (time, out): (T, &mut Changes),
         steps: &mut usize,
-    ) -> Result<(), Pause> {
+    ) -> Result<(), Interruption> {
         if paged.copies.get() > PARTITION_ROWS_MAX as i128 {
-            return Err(Pause::GivenUp);
+            return Err(Interruption::Irregularity);
         }
         let sweep = paged.sweep.get_or_insert_with(Sweep::default);
-        let mut work = self.work(rows, time, out, steps);
-        sweep.run(&mut paged.outline, &mut work)?;
+        let bounds = &paged.bounds;
+        let rows = BoundedRows { rows, bounds };
+        sweep.run(&mut paged.outline, &mut self.work(&rows, time, out, steps))?;
+        paged.bounds.tighten(std::mem::take(sweep).found_bounds());
         paged.sweep = None;
         Ok(())
     }
@@ -159,10 +178,10 @@ impl PagedWindows {
         time: T,
         out: &'a mut Changes,
         steps: &'a mut usize,
-    ) -> Work<'a> {
-        Work {
+    ) -> WorkPiece<'a> {
+        WorkPiece {
             windows: &mut self.windows,
-            layout: &self.layout,
+            paged_shape: &self.paged_shape,
             rows,
             time,
             out,
@@ -172,22 +191,22 @@ impl PagedWindows {
 }
 
 /// The arguments of one piece of work on a paged partition.
-struct Work<'a> {
+struct WorkPiece<'a> {
     windows: &'a mut Windows,
-    layout: &'a Layout,
+    paged_shape: &'a PagedShape,
     rows: &'a dyn StoredRows,
     time: T,
     out: &'a mut Changes,
     steps: &'a mut usize,
 }
 
-impl Work<'_> {
+impl WorkPiece<'_> {
     fn shape(&self) -> &Shape {
         &self.windows.shape
     }
 
-    fn take_step(&mut self) -> Result<(), Pause> {
-        *self.steps = self.steps.checked_sub(1).ok_or(Pause::OutOfSteps)?;
+    fn take_step(&mut self) -> Result<(), Interruption> {
+        *self.steps = self.steps.checked_sub(1).ok_or(Interruption::OutOfSteps)?;
         Ok(())
     }
 }
@@ -221,6 +240,7 @@ impl GroupLogic for PagedWindows {
             }
             State::Paged(paged) => {
                 paged.copies += diff;
+                paged.bounds.include(row);
                 let shared = || self.windows.shape.shared(self.windows.payload(row));
                 paged.outline.note_change(shared);
             }
@@ -251,13 +271,15 @@ impl GroupLogic for PagedWindows {
             };
             match (progress, &mut *state) {
                 (Ok(()), _) => return Ok(true),
-                (Err(Pause::OutOfSteps), _) => return Ok(false),
-                (Err(Pause::Stalled(stall)), _) => return Err(stall),
-                (Err(Pause::GivenUp), State::Paged(paged)) => {
+                (Err(Interruption::OutOfSteps), _) => return Ok(false),
+                (Err(Interruption::Stall(stall)), _) => return Err(stall),
+                (Err(Interruption::Irregularity), State::Paged(paged)) => {
                     let undo = paged.sweep.take().and_then(Sweep::undo);
                     *state = State::Reloading(Box::new(Reload::new(undo)));
                 }
-                (Err(Pause::GivenUp), _) => unreachable!("these rows have been computed before"),
+                (Err(Interruption::Irregularity), _) => {
+                    unreachable!("these rows have been computed before")
+                }
             }
         }
     }
@@ -274,16 +296,35 @@ impl GroupLogic for PagedWindows {
         out: &mut Changes,
         steps: &mut usize,
     ) -> bool {
-        match state {
-            State::InMemory(partition) | State::Pinned(partition) => {
-                self.windows.emit_part(key, partition, time, out, steps)
-            }
-            State::Paged(_) | State::Reloading(_) => true,
+        let (State::InMemory(partition) | State::Pinned(partition)) = state else {
+            return true;
+        };
+        let is_done = self.windows.emit_part(key, partition, time, out, steps);
+        // Changes are tracked only while there is no error, and RANGE offsets are monotonic.
+        if is_done
+            && let State::Pinned(partition) = state
+            && partition.changed.is_some()
+        {
+            *state = State::InMemory(std::mem::take(partition));
         }
+        is_done
     }
 
     fn unload(state: &mut State) {
         state.page();
+    }
+
+    fn unloadable_bytes(state: &State) -> usize {
+        state
+            .pageable()
+            .map_or(0, |(partition, _)| partition.heap_bytes())
+    }
+
+    fn eviction_cost(state: &State) -> usize {
+        match state {
+            State::Paged(paged) => paged.copies.get() as usize * COMPUTED_ROW_BYTES,
+            State::InMemory(_) | State::Reloading(_) | State::Pinned(_) => Self::heap_bytes(state),
+        }
     }
 
     fn heap_bytes(state: &State) -> usize {
@@ -291,7 +332,10 @@ impl GroupLogic for PagedWindows {
             State::InMemory(partition) | State::Pinned(partition) => partition.heap_bytes(),
             State::Paged(paged) => {
                 let sweep = paged.sweep.as_ref().map_or(0, Sweep::heap_bytes);
-                size_of::<Paged>() + paged.outline.heap_bytes() + sweep
+                size_of::<PagedPartition>()
+                    + paged.outline.heap_bytes()
+                    + paged.bounds.heap_bytes()
+                    + sweep
             }
             State::Reloading(reload) => reload.heap_bytes(),
         }

@@ -10,7 +10,7 @@
 //! ```
 
 use super::outline::{End, Start};
-use super::{Pause, Work, stored_row};
+use super::{Interruption, WorkPiece, stored_row};
 use crate::data::packed::{Entry, ListBuilder};
 use crate::data::types::WideDiff;
 use crate::operator::groups::{RowCursor, Version};
@@ -21,15 +21,16 @@ use crate::operator::window::partition::{free, shared_bytes};
 use plan::guarded;
 use plan::window::{self, Evaluation, PARTITION_ROWS_MAX, Prefix};
 use repr::{Diff, Row, RowRef};
+use std::collections::VecDeque;
 use std::rc::Rc;
 
 pub(super) struct Excerpt {
     /// `None` at the end of the partition.
     cursor: Option<Box<dyn RowCursor>>,
-    rows: Rows,
+    rows: BufferedRows,
     /// Where `rows` begin.
     start: Start,
-    /// Of the rows before.
+    /// The summary of the rows before `rows`.
     prefix: Prefix,
     /// The index of the next target.
     next: usize,
@@ -37,9 +38,9 @@ pub(super) struct Excerpt {
 }
 
 #[derive(Default)]
-struct Rows {
+struct BufferedRows {
     /// Each with the position behind its last copy.
-    rows: Vec<(Rc<Ordered>, usize)>,
+    rows: VecDeque<(Rc<Ordered>, usize)>,
     /// The position of the first row. Positions count copies, from where the cursor began.
     first_position: usize,
     bytes: usize,
@@ -55,7 +56,7 @@ enum Stage {
     /// Takes the rows before the index `kept` into a copy of the prefix.
     Summarizing {
         prefix: Prefix,
-        index: usize,
+        position: usize,
         kept: usize,
     },
     Trimmed,
@@ -79,7 +80,7 @@ struct Targets {
     computed_copies: usize,
 }
 
-impl Rows {
+impl BufferedRows {
     fn len(&self) -> usize {
         self.rows.len()
     }
@@ -95,6 +96,15 @@ impl Rows {
     /// The number of copies before the row at an index.
     fn position(&self, index: usize) -> usize {
         (index.checked_sub(1)).map_or(0, |before| self.rows[before].1 - self.first_position)
+    }
+
+    fn at_position(&self, position: usize) -> RowRef<'_> {
+        let index = if self.position(self.len()) == self.len() {
+            position
+        } else {
+            (self.rows).partition_point(|(_, end)| *end <= self.first_position + position)
+        };
+        self.at(index).row.as_ref()
     }
 
     fn copies(&self, index: usize) -> usize {
@@ -114,33 +124,32 @@ impl Rows {
     }
 }
 
-impl window::Partition for Rows {
+/// The first rows of an excerpt. An evaluation may look at all rows that it is given, so it gets none that have only
+/// been read ahead.
+struct RowsBefore<'a>(&'a BufferedRows, usize);
+
+impl window::Partition for RowsBefore<'_> {
     fn count(&self) -> usize {
-        self.position(self.len())
+        self.0.position(self.1)
     }
 
     fn row(&self, position: usize) -> RowRef<'_> {
-        let index = if self.count() == self.len() {
-            position
-        } else {
-            (self.rows).partition_point(|(_, end)| *end <= self.first_position + position)
-        };
-        self.at(index).row.as_ref()
+        self.0.at_position(position)
     }
 }
 
-impl Drop for Rows {
+impl Drop for BufferedRows {
     fn drop(&mut self) {
         free(std::mem::take(&mut self.rows));
     }
 }
 
 impl Excerpt {
-    pub fn open(version: Version, start: Start, prefix: Prefix, work: &Work<'_>) -> Excerpt {
+    pub fn open(version: Version, start: Start, prefix: Prefix, work: &WorkPiece<'_>) -> Excerpt {
         let first = start.as_deref().map_or_else(Row::empty, stored_row);
         Excerpt {
             cursor: Some(work.rows.open(version, first)),
-            rows: Rows::default(),
+            rows: BufferedRows::default(),
             start,
             prefix,
             next: 0,
@@ -156,28 +165,37 @@ impl Excerpt {
         &self.prefix
     }
 
+    pub fn first_row(&self) -> Option<&Ordered> {
+        self.rows.get(0).map(|row| &**row)
+    }
+
+    /// The last row that has been read.
+    pub fn last_row(&self) -> Option<&Ordered> {
+        self.rows.rows.back().map(|(row, _)| &**row)
+    }
+
     pub fn heap_bytes(&self) -> usize {
-        self.rows.bytes + size_of_val(&self.rows.rows[..])
+        self.rows.bytes + self.rows.len() * size_of::<(Rc<Ordered>, usize)>()
     }
 
     /// Reads until `is_enough` holds for the rows, or the partition ends.
     fn read(
         &mut self,
-        is_enough: impl Fn(&Rows) -> bool,
-        work: &mut Work<'_>,
-    ) -> Result<(), Pause> {
+        is_enough: impl Fn(&BufferedRows) -> bool,
+        work: &mut WorkPiece<'_>,
+    ) -> Result<(), Interruption> {
         let rows = &mut self.rows;
         let Some(cursor) = self.cursor.as_mut().filter(|_| !is_enough(rows)) else {
             return Ok(());
         };
-        let (windows, extent) = (&*work.windows, &work.layout.extent);
+        let (windows, extent) = (&*work.windows, &work.paged_shape.extent);
         let mut is_ordinary = true;
         let is_done = cursor.read_while(work.steps, &mut |row, count| {
             if count == WideDiff::ZERO {
                 return true;
             }
             let row = windows.shape.shared(windows.payload(row));
-            let last = rows.rows.last();
+            let last = rows.rows.back();
             let position = last.map_or(rows.first_position, |(_, end)| *end);
             let end = position as i128 + count.get().min(i64::MAX.into());
             is_ordinary = count.get() > 0
@@ -186,29 +204,33 @@ impl Excerpt {
                 && !matches!(&windows.shape.strategy, Strategy::Head(of) if of.may_overflow(&row.row));
             if is_ordinary {
                 rows.bytes += shared_bytes(&row);
-                rows.rows.push((row, end as usize));
+                rows.rows.push_back((row, end as usize));
             }
             is_ordinary && !is_enough(rows)
         })?;
         match (is_ordinary, is_done) {
-            (false, _) => return Err(Pause::GivenUp),
-            (true, false) => return Err(Pause::OutOfSteps),
+            (false, _) => return Err(Interruption::Irregularity),
+            (true, false) => return Err(Interruption::OutOfSteps),
             (true, true) => self.cursor.take_if(|_| !is_enough(rows)),
         };
         Ok(())
     }
 
     /// Moves to the first row from a place on, and drops the rows before its context.
-    pub fn begin_page(&mut self, start: &Start, work: &mut Work<'_>) -> Result<(), Pause> {
-        let layout = work.layout;
-        let extent = &layout.extent;
+    pub fn begin_page(
+        &mut self,
+        start: &Start,
+        work: &mut WorkPiece<'_>,
+    ) -> Result<(), Interruption> {
+        let paged_shape = work.paged_shape;
+        let extent = &paged_shape.extent;
         loop {
             let rows = &mut self.rows;
             self.stage = match &mut self.stage {
                 Stage::Begun => {
                     let is_target = |row: &Rc<Ordered>| start.as_ref().is_none_or(|at| row >= at);
                     let has_target =
-                        |rows: &Rows| rows.rows.last().is_some_and(|l| is_target(&l.0));
+                        |rows: &BufferedRows| rows.rows.back().is_some_and(|l| is_target(&l.0));
                     self.read(has_target, work)?;
                     self.next = self.rows.rows.partition_point(|(row, _)| !is_target(row));
                     self.rows.get(self.next).map_or(Stage::Trimmed, |first| {
@@ -217,7 +239,7 @@ impl Excerpt {
                 }
                 Stage::WalkingBack(_, 0) if self.start.is_none() => Stage::Trimmed,
                 // Only a row that reaches further back than a deleted one before it can get here.
-                Stage::WalkingBack(_, 0) => return Err(Pause::GivenUp),
+                Stage::WalkingBack(_, 0) => return Err(Interruption::Irregularity),
                 Stage::WalkingBack(margin, index) => {
                     work.take_step()?;
                     *index -= 1;
@@ -235,17 +257,17 @@ impl Excerpt {
                     }
                     Stage::Summarizing {
                         prefix: self.prefix.clone(),
-                        index: 0,
+                        position: 0,
                         kept: *index,
                     }
                 }
                 Stage::Summarizing {
                     prefix,
-                    index,
+                    position,
                     kept,
                 } => {
                     // If a sum overflows, the rows stay: they may be in no frame.
-                    if summarize(prefix, rows, index, *kept, work)? {
+                    if summarize(prefix, rows, position, rows.position(*kept), work)? {
                         std::mem::swap(&mut self.prefix, prefix);
                         self.start = Some(Rc::clone(rows.at(*kept)));
                         self.next -= *kept;
@@ -259,10 +281,15 @@ impl Excerpt {
     }
 
     /// Where a page should end that must end at `end`: after `rows` rows if it would have twice as many.
-    pub fn page_end(&mut self, end: &End, rows: usize, work: &mut Work<'_>) -> Result<End, Pause> {
+    pub fn page_end(
+        &mut self,
+        end: &End,
+        rows: usize,
+        work: &mut WorkPiece<'_>,
+    ) -> Result<End, Interruption> {
         let len_max = self.next + 2 * rows;
-        let has_end = |read: &Rows| {
-            let last = read.rows.last().zip(end.as_ref());
+        let has_end = |read: &BufferedRows| {
+            let last = read.rows.back().zip(end.as_ref());
             read.len() > len_max || last.is_some_and(|((last, _), end)| last >= end)
         };
         self.read(has_end, work)?;
@@ -274,9 +301,13 @@ impl Excerpt {
     }
 
     /// Makes the rows before `end` the targets, and reads the context behind them.
-    pub fn read_context(&mut self, end: &End, work: &mut Work<'_>) -> Result<Context, Pause> {
-        let layout = work.layout;
-        let extent = &layout.extent;
+    pub fn read_context(
+        &mut self,
+        end: &End,
+        work: &mut WorkPiece<'_>,
+    ) -> Result<PageContext, Interruption> {
+        let paged_shape = work.paged_shape;
+        let extent = &paged_shape.extent;
         loop {
             if let Stage::WalkingOn { index, .. } = self.stage {
                 self.read(|rows| rows.len() > index, work)?;
@@ -302,7 +333,7 @@ impl Excerpt {
                     (*end, *index)
                 }
                 Stage::Computing(targets) => {
-                    return Ok(Context {
+                    return Ok(PageContext {
                         targets: targets.end - self.next,
                         rows: self.next + targets.context_end - targets.end,
                         last: rows.get(targets.context_end).cloned(),
@@ -331,17 +362,18 @@ impl Excerpt {
     }
 
     /// Computes the values of the next target's copies.
-    pub fn compute_target(&mut self, work: &mut Work<'_>) -> Result<(), Pause> {
+    pub fn compute_target(&mut self, work: &mut WorkPiece<'_>) -> Result<(), Interruption> {
         let Stage::Computing(targets) = &mut self.stage else {
             unreachable!("there is a target")
         };
         let (spec, packer) = (work.windows.shape.spec(), &mut work.windows.packer);
         while targets.computed_copies < self.rows.copies(self.next) {
             packer.clear();
+            let rows = RowsBefore(&self.rows, targets.context_end);
             let evaluation = &mut targets.evaluation;
-            let is_computed = guarded(|| evaluation.next(spec, &self.rows, work.steps, packer));
-            if !is_computed.map_err(|_| Pause::GivenUp)? {
-                return Err(Pause::OutOfSteps);
+            let is_computed = guarded(|| evaluation.next(spec, &rows, work.steps, packer));
+            if !is_computed.map_err(|_| Interruption::Irregularity)? {
+                return Err(Interruption::OutOfSteps);
             }
             targets.computed_copies += 1;
             match targets.values.last_mut() {
@@ -370,7 +402,7 @@ impl Excerpt {
 }
 
 /// The rows that the targets of a page read.
-pub(super) struct Context {
+pub(super) struct PageContext {
     pub targets: usize,
     /// The number of rows on both sides of the targets.
     pub rows: usize,
@@ -378,25 +410,22 @@ pub(super) struct Context {
     pub last: Option<Rc<Ordered>>,
 }
 
-/// Takes the rows from `index` up to `end` into a prefix. Returns false if that fails.
+/// Takes the copies from `position` up to `end` into a prefix. Returns false if that fails.
 fn summarize(
     prefix: &mut Prefix,
-    rows: &Rows,
-    index: &mut usize,
+    rows: &BufferedRows,
+    position: &mut usize,
     end: usize,
-    work: &mut Work<'_>,
-) -> Result<bool, Pause> {
-    while prefix.is_needed() && *index < end {
+    work: &mut WorkPiece<'_>,
+) -> Result<bool, Interruption> {
+    while prefix.is_needed() && *position < end {
         work.take_step()?;
-        let row = rows.at(*index).row.as_ref();
-        let mut previous = index.checked_sub(1).map(|at| rows.at(at).row.as_ref());
-        for _ in 0..rows.copies(*index) {
-            if guarded(|| prefix.push(work.shape().spec(), previous, row)).is_err() {
-                return Ok(false);
-            }
-            previous = Some(row);
+        let previous = position.checked_sub(1).map(|at| rows.at_position(at));
+        let row = rows.at_position(*position);
+        if guarded(|| prefix.push(work.shape().spec(), previous, row)).is_err() {
+            return Ok(false);
         }
-        *index += 1;
+        *position += 1;
     }
     Ok(true)
 }

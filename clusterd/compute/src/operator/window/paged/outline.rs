@@ -17,17 +17,17 @@ pub(super) type End = Option<Rc<Ordered>>;
 /// any page, all rows count as changed.
 #[derive(Default)]
 pub(super) struct Outline {
-    pages: BTreeMap<Start, Page>,
+    pages: BTreeMap<Start, OutlinePage>,
     changed: BTreeSet<Start>,
-    /// Of `pages`.
+    /// The memory of all pages.
     bytes: usize,
 }
 
 /// The rows that a page's values depend on. On both sides they include a row that is too far, so that a row
 /// which comes between is within the bounds. Both bounds ascend from page to page.
-pub(super) struct Page {
+pub(super) struct OutlinePage {
     pub context_start: Start,
-    /// Of the rows before the context.
+    /// The summary of the rows before the context.
     pub prefix: Prefix,
     /// `None`: rows that are appended to the partition belong to the context.
     pub context_last: Option<Rc<Ordered>>,
@@ -53,7 +53,7 @@ impl Outline {
     }
 
     /// The start of the first page that has to be computed, and that page if it is known.
-    pub fn first_changed(&self) -> Option<(Start, Option<&Page>)> {
+    pub fn first_changed(&self) -> Option<(Start, Option<&OutlinePage>)> {
         if self.pages.is_empty() {
             return Some((None, None));
         }
@@ -62,7 +62,7 @@ impl Outline {
     }
 
     /// The page that begins exactly here, if no row that it reads has changed.
-    pub fn unchanged_page(&self, start: &Start) -> Option<&Page> {
+    pub fn unchanged_page(&self, start: &Start) -> Option<&OutlinePage> {
         (self.pages.get(start)).filter(|_| !self.changed.contains(start))
     }
 
@@ -72,7 +72,7 @@ impl Outline {
         later.next()?.0.clone()
     }
 
-    pub fn insert(&mut self, start: Start, page: Page) {
+    pub fn insert(&mut self, start: Start, page: OutlinePage) {
         self.bytes += page_bytes(&start, &page);
         let replaced = self.pages.insert(start, page);
         assert!(
@@ -81,7 +81,7 @@ impl Outline {
         );
     }
 
-    pub fn remove(&mut self, start: &Start) -> Option<Page> {
+    pub fn remove(&mut self, start: &Start) -> Option<OutlinePage> {
         self.changed.remove(start);
         let (start, page) = self.pages.remove_entry(start)?;
         self.bytes -= page_bytes(&start, &page);
@@ -93,10 +93,10 @@ impl Outline {
     }
 }
 
-fn page_bytes(start: &Start, page: &Page) -> usize {
+fn page_bytes(start: &Start, page: &OutlinePage) -> usize {
     let rows = [start, &page.context_start, &page.context_last].into_iter();
     // The nodes of the map are at least half full.
-    2 * size_of::<(Start, Page)>()
+    2 * size_of::<(Start, OutlinePage)>()
         + page.prefix.bytes()
         + rows.flatten().map(|row| shared_bytes(row)).sum::<usize>()
 }

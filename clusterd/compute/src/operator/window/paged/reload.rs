@@ -5,7 +5,7 @@
 
 use super::outline::Outline;
 use super::sweep::Sweep;
-use super::{Pause, Work};
+use super::{Interruption, WorkPiece};
 use crate::data::types::WideDiff;
 use crate::operator::groups::{GroupLogic, RowCursor, Version};
 use crate::operator::outputs::Changes;
@@ -39,7 +39,7 @@ impl Reload {
         }
     }
 
-    pub(super) fn run(&mut self, work: &mut Work<'_>) -> Result<Partition, Pause> {
+    pub(super) fn run(&mut self, work: &mut WorkPiece<'_>) -> Result<Partition, Interruption> {
         loop {
             self.phase = match &mut self.phase {
                 Phase::Undoing(sweep, outline) => {
@@ -54,7 +54,7 @@ impl Reload {
                     let (key, out) = (&Row::empty(), &mut Changes::default());
                     let partition = &mut self.partition;
                     if !(work.windows).emit_part(key, partition, work.time, out, work.steps) {
-                        return Err(Pause::OutOfSteps);
+                        return Err(Interruption::OutOfSteps);
                     }
                     Phase::RemovingOld
                 }
@@ -70,7 +70,12 @@ impl Reload {
         }
     }
 
-    fn apply(&mut self, version: Version, sign: i64, work: &mut Work<'_>) -> Result<(), Pause> {
+    fn apply(
+        &mut self,
+        version: Version,
+        sign: i64,
+        work: &mut WorkPiece<'_>,
+    ) -> Result<(), Interruption> {
         let cursor = (self.cursor).get_or_insert_with(|| work.rows.open(version, Row::empty()));
         let is_done = cursor.read_while(work.steps, &mut |row, count| {
             if count != WideDiff::ZERO {
@@ -79,7 +84,7 @@ impl Reload {
             true
         })?;
         if !is_done {
-            return Err(Pause::OutOfSteps);
+            return Err(Interruption::OutOfSteps);
         }
         self.cursor = None;
         Ok(())

@@ -1,16 +1,17 @@
 //! Emits the changes of a paged partition, and renews its outline.
 //!
-//! A *run* begins at the first changed page, with that page's checkpoint. It moves an excerpt of the old rows and one
+//! A *walk* begins at the first changed page, with that page's checkpoint. It moves an excerpt of the old rows and one
 //! of the new rows forward together, page by page, and emits the differences between their values. It ends before an
 //! unchanged page whose checkpoint is equivalent to what it was, because then no later value changes for the rows
 //! passed. On its way it divides large pages and merges small ones.
 //!
-//! Under a rank limit, a run also ends once both versions are beyond the limit. Later checkpoints are then stale. But
+//! Under a rank limit, a walk also ends once both versions are beyond the limit. Later checkpoints are then stale. But
 //! the ranks that they give are beyond the limit, like the true ones, so the consumer drops those rows anyway.
 
+use super::bounds::Bounds;
 use super::excerpt::Excerpt;
-use super::outline::{End, Outline, Page, Start};
-use super::{Pause, Work};
+use super::outline::{End, Outline, OutlinePage, Start};
+use super::{Interruption, WorkPiece, stored_row};
 use crate::data::packed::{Entry, ListBuilder};
 use crate::data::types::WideDiff;
 use crate::operator::groups::Version;
@@ -19,28 +20,27 @@ use crate::operator::window::order::Ordered;
 use crate::operator::window::partition::emit_values;
 use std::rc::Rc;
 
-/// With a context of more pages, a sliding frame in memory is far quicker, because it reads no context.
-const SLIDING_CONTEXT_PAGES_MAX: usize = 16;
-
 #[derive(Default)]
 pub(super) struct Sweep {
-    run: Option<Box<Run>>,
+    walk: Option<Box<PageWalk>>,
     /// The changes of the rows before this one have been emitted.
     emitted_end: Option<Rc<Ordered>>,
     /// Set if this sweep takes back the changes that another one has emitted before this row.
     undone_end: End,
+    /// The first and the last of the new rows, if the sweep has met them.
+    found: Bounds,
 }
 
-struct Run {
+struct PageWalk {
     /// The rows whose values are retracted, and those whose values are inserted.
     excerpts: [Excerpt; 2],
-    /// Of the current page.
+    /// The start of the current page.
     start: Start,
     phase: Phase,
     /// A page has at least as many rows as its context, so that contexts cost at most as much as pages.
     context_rows: usize,
     /// The last page that has been computed, with its number of rows. The next one may be merged into it.
-    finished: Option<(Start, Page, usize)>,
+    finished: Option<(Start, OutlinePage, usize)>,
     /// For each excerpt, whether its last target is beyond a rank limit.
     is_past_limit: [bool; 2],
 }
@@ -55,44 +55,57 @@ enum Phase {
 }
 
 impl Sweep {
-    pub fn run(&mut self, outline: &mut Outline, work: &mut Work<'_>) -> Result<(), Pause> {
+    pub fn run(
+        &mut self,
+        outline: &mut Outline,
+        work: &mut WorkPiece<'_>,
+    ) -> Result<(), Interruption> {
         let is_undo = self.undone_end.is_some();
         loop {
-            let run = match (&mut self.run, outline.first_changed()) {
-                (Some(run), _) => run,
+            let walk = match (&mut self.walk, outline.first_changed()) {
+                (Some(walk), _) => walk,
                 (None, None) => return Ok(()),
-                (none, Some((start, page))) => none.insert(Run::new(start, page, is_undo, work)),
+                (none, Some((start, page))) => {
+                    none.insert(PageWalk::new(start, page, is_undo, work))
+                }
             };
-            let next = match run.phase.clone() {
-                Phase::Beginning => run.begin_page(outline, work)?.then_some(Phase::Dividing),
+            let next = match walk.phase.clone() {
+                Phase::Beginning => walk.begin_page(outline, work)?.then_some(Phase::Dividing),
                 Phase::Dividing => {
-                    let end_max = outline.next_start(&run.start).or(self.undone_end.clone());
-                    Some(Phase::ReadingContext(run.page_end(end_max, work)?))
+                    let end_max = outline.next_start(&walk.start).or(self.undone_end.clone());
+                    Some(Phase::ReadingContext(walk.page_end(end_max, work)?))
                 }
                 Phase::ReadingContext(end) => {
-                    run.read_contexts(&end, outline, work)?;
-                    let slides = !is_undo && !work.shape().sliding.is_empty();
-                    let rows_max = SLIDING_CONTEXT_PAGES_MAX * work.layout.page_rows;
-                    if slides && run.context_rows > rows_max {
-                        return Err(Pause::GivenUp);
+                    walk.read_contexts(&end, outline, work)?;
+                    let rows = &walk.excerpts[1];
+                    if walk.start.is_none() {
+                        self.found.first = rows.first_row().map(stored_row);
+                    }
+                    if end.is_none() {
+                        self.found.last = rows.last_row().map(stored_row);
                     }
                     Some(Phase::Computing(end))
                 }
                 Phase::Computing(end) => {
-                    run.compute(&mut self.emitted_end, work)?;
+                    walk.compute(&mut self.emitted_end, work)?;
                     self.emitted_end.clone_from(&end);
-                    run.start = end;
-                    (run.start != self.undone_end).then_some(Phase::Beginning)
+                    walk.start = end;
+                    (walk.start != self.undone_end).then_some(Phase::Beginning)
                 }
             };
             match next {
-                Some(phase) => run.phase = phase,
+                Some(phase) => walk.phase = phase,
                 None => {
-                    run.record_finished(outline);
-                    self.run = None;
+                    walk.record_finished(outline);
+                    self.walk = None;
                 }
             }
         }
+    }
+
+    /// For a complete sweep.
+    pub fn found_bounds(self) -> Bounds {
+        self.found
     }
 
     /// For a sweep that has given up: one that takes back its output, if it had any. It needs an empty outline.
@@ -104,21 +117,26 @@ impl Sweep {
     }
 
     pub fn heap_bytes(&self) -> usize {
-        let excerpts = self.run.iter().flat_map(|run| &run.excerpts);
+        let excerpts = self.walk.iter().flat_map(|walk| &walk.excerpts);
         excerpts.map(Excerpt::heap_bytes).sum()
     }
 }
 
-impl Run {
-    fn new(start: Start, page: Option<&Page>, is_undo: bool, work: &Work<'_>) -> Box<Run> {
+impl PageWalk {
+    fn new(
+        start: Start,
+        page: Option<&OutlinePage>,
+        is_undo: bool,
+        work: &WorkPiece<'_>,
+    ) -> Box<PageWalk> {
         let context_start = page.and_then(|page| page.context_start.clone());
-        let prefix = page.map_or(&work.layout.empty, |page| &page.prefix);
+        let prefix = page.map_or(&work.paged_shape.empty, |page| &page.prefix);
         let mut versions = [Version::Old, Version::New];
         if is_undo {
             versions.reverse();
         }
         let open = |version| Excerpt::open(version, context_start.clone(), prefix.clone(), work);
-        Box::new(Run {
+        Box::new(PageWalk {
             excerpts: versions.map(open),
             start,
             phase: Phase::Beginning,
@@ -128,12 +146,16 @@ impl Run {
         })
     }
 
-    fn page_rows(&self, work: &Work<'_>) -> usize {
-        work.layout.page_rows.max(self.context_rows)
+    fn page_rows(&self, work: &WorkPiece<'_>) -> usize {
+        work.paged_shape.page_rows.max(self.context_rows)
     }
 
-    /// Returns false if the run ends before this page.
-    fn begin_page(&mut self, outline: &mut Outline, work: &mut Work<'_>) -> Result<bool, Pause> {
+    /// Returns false if the walk ends before this page.
+    fn begin_page(
+        &mut self,
+        outline: &mut Outline,
+        work: &mut WorkPiece<'_>,
+    ) -> Result<bool, Interruption> {
         let [old, new] = &mut self.excerpts;
         new.begin_page(&self.start, work)?;
         if let Some(page) = outline.unchanged_page(&self.start)
@@ -150,18 +172,18 @@ impl Run {
         Ok(true)
     }
 
-    fn page_end(&mut self, end_max: End, work: &mut Work<'_>) -> Result<End, Pause> {
+    fn page_end(&mut self, end_max: End, work: &mut WorkPiece<'_>) -> Result<End, Interruption> {
         let rows = self.page_rows(work);
         (self.excerpts.iter_mut()).try_fold(end_max, |end, of| of.page_end(&end, rows, work))
     }
 
-    /// Also describes the page for the outline.
+    /// Reads the contexts of the current page, and describes that page for the outline.
     fn read_contexts(
         &mut self,
         end: &End,
         outline: &mut Outline,
-        work: &mut Work<'_>,
-    ) -> Result<(), Pause> {
+        work: &mut WorkPiece<'_>,
+    ) -> Result<(), Interruption> {
         let old = self.excerpts[0].read_context(end, work)?;
         let new = self.excerpts[1].read_context(end, work)?;
         let rows_max = self.page_rows(work);
@@ -180,7 +202,7 @@ impl Run {
         let excerpt = &self.excerpts[1];
         // A row before the first target might read further back.
         let start = self.start.as_ref().and(excerpt.target()).cloned();
-        let page = Page {
+        let page = OutlinePage {
             context_start: excerpt.start().clone(),
             prefix: excerpt.prefix().clone(),
             context_last: new.last,
@@ -197,7 +219,7 @@ impl Run {
     }
 
     /// Emits the changes of the page's rows, and keeps `next` at the first row that has not been emitted.
-    fn compute(&mut self, next: &mut End, work: &mut Work<'_>) -> Result<(), Pause> {
+    fn compute(&mut self, next: &mut End, work: &mut WorkPiece<'_>) -> Result<(), Interruption> {
         let mut lists: [ListBuilder; 2] = Default::default();
         loop {
             let (row, has_row) = match self.excerpts.each_ref().map(Excerpt::target) {

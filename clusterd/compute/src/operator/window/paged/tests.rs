@@ -82,7 +82,7 @@ impl Driver {
         let mut windows = Windows::new(plan, above.as_ref(), NegativeCounter::default());
         windows.is_presorted = true;
         let mut logic = PagedWindows::new(windows, || 0);
-        logic.layout.page_rows = page_rows;
+        logic.paged_shape.page_rows = page_rows;
         Driver {
             logic,
             state: State::default(),
@@ -225,6 +225,8 @@ fn a_bad_count_is_an_error_until_it_is_gone() {
             assert_eq!(driver.errors.len(), 1);
             driver.commit(vec![(at(-1), -1), (at(150), -diff)], 128);
             assert!(driver.agrees_with(from_scratch(&plan, &rows)));
+            driver.commit(vec![(at(-1), 1)], 128);
+            assert!(driver.is_paged() || limit.is_some());
         }
     }
 }
@@ -279,4 +281,21 @@ fn a_change_reads_a_few_pages_and_the_outline_is_small() {
             "{plan:?}"
         );
     }
+}
+
+#[test]
+fn rows_beyond_the_ends_of_the_partition_are_not_read() {
+    const PAGE: usize = 20;
+    let lag = plain(WindowFunc::Lag, vec![Operand::Column(INT)]);
+    let plan = plan_of(vec![lag], false);
+    let mut driver = Driver::new(&plan, None, PAGE);
+    driver.commit((0..3_000).map(|key| (at(key), 1)).collect(), 128);
+    let ends = (0..1_400).chain(1_600..3_000);
+    driver.commit(ends.map(|key| (at(key), -1)).collect(), 128);
+    for change in [(at(1_400), -1), (at(1_600), 1)] {
+        let rows_read = driver.commit(vec![change], 128);
+        assert!(rows_read < 8 * PAGE, "{rows_read} rows");
+    }
+    let rows = Vec::from_iter((1_401..=1_600).map(at));
+    assert!(driver.agrees_with(from_scratch(&plan, &rows)));
 }
