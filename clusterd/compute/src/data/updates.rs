@@ -5,6 +5,7 @@
 
 use super::types::{T, WideDiff};
 use repr::{Datum, RowPacker, RowRef};
+pub use row_mfp::Append;
 use std::ops::Range;
 
 /// A message is sent with this many updates or bytes: small enough for the cache, large enough to
@@ -32,12 +33,6 @@ pub struct Update<'a> {
     pub value: RowRef<'a>,
     pub time: T,
     pub diff: WideDiff,
-}
-
-/// A row under construction.
-pub trait Append {
-    fn append_datum(&mut self, datum: &Datum<'_>);
-    fn append_row(&mut self, row: RowRef<'_>);
 }
 
 /// The rows of a message. Unlike a packer, it gives no way to remove any.
@@ -324,18 +319,6 @@ impl Append for RowWriter {
     #[inline(always)]
     fn append_row(&mut self, row: RowRef<'_>) {
         self.0.extend_row(row);
-    }
-}
-
-impl Append for RowPacker {
-    #[inline(always)]
-    fn append_datum(&mut self, datum: &Datum<'_>) {
-        self.push_inline(datum);
-    }
-
-    #[inline(always)]
-    fn append_row(&mut self, row: RowRef<'_>) {
-        self.extend_row(row);
     }
 }
 

@@ -10,7 +10,7 @@ use crate::operator::keying::{Keying, key_rows};
 use crate::operator::message_time::MessageTime;
 use crate::operator::outputs::Changes;
 use crate::operator::pieces::{BYTES_PER_ROW, ROWS_PER_PIECE, in_pieces};
-use crate::operator::row_mfp::RowMfp;
+use crate::operator::row_mfp::{ApplyToUpdate, RowMfp};
 use crate::operator::stateless::union;
 use crate::pace::{SchedulerHandle, Slice, Stall};
 use crate::trace::batcher::Batcher;

@@ -5,7 +5,7 @@ use crate::data::updates::UpdateReader;
 use crate::operator::outputs::Changes;
 use crate::operator::pieces::{BYTES_PER_ROW, ROWS_PER_PIECE, in_pieces};
 use crate::operator::reduce::compose;
-use crate::operator::row_mfp::RowMfp;
+use crate::operator::row_mfp::{ApplyToUpdate, RowMfp};
 use plan::scalar::EvalCtx;
 use plan::table_func::TableRows;
 use plan::{Mfp, ScalarExpr, TableFunc, guarded};

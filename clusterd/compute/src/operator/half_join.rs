@@ -19,7 +19,7 @@
 //! columns that the view needs, so the two halves of an update of another column cancel.
 
 use super::arrange::Arrangement;
-use super::row_mfp::RowMfp;
+use super::row_mfp::{ApplyToUpdate, RowMfp};
 use super::sorted_input::SortedInput;
 use crate::data::types::*;
 use crate::operator::channel::{self, KeyedRows};

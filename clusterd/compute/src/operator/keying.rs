@@ -151,7 +151,7 @@ impl Keying {
             Some(_) => match self
                 .block
                 .get_or_insert_with(|| Box::new(Block::new(time)))
-                .push(row, diff)
+                .push(row, diff.get())
             {
                 Pushed::Full => return self.evaluate_block(&mut send),
                 Pushed::HasRoom => return 0,
@@ -193,7 +193,9 @@ impl Keying {
         send: &mut dyn FnMut(usize, Updates),
     ) -> usize {
         let mut bytes = 0;
-        block.drain(rows, |update| bytes += self.evaluate_row(update, send));
+        block.drain(rows, |(row, time, diff)| {
+            bytes += self.evaluate_row((row, time, diff.into()), send)
+        });
         bytes
     }
 

@@ -34,7 +34,7 @@ use crate::data::types::*;
 use crate::operator::channel::KeyedRows;
 use crate::operator::groups::{GroupLogic, maintain};
 use crate::operator::outputs::Changes;
-use crate::operator::row_mfp::RowMfp;
+use crate::operator::row_mfp::{ApplyToUpdate, RowMfp};
 use crate::trace::footprint::Footprint;
 use first_rows::FirstRows;
 use keys::side_and_item;

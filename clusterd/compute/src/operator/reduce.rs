@@ -41,7 +41,7 @@ use crate::operator::channel::KeyedRows;
 use crate::operator::groups::{GroupLogic, maintain};
 use crate::operator::keying::Keying;
 use crate::operator::outputs::Changes;
-use crate::operator::row_mfp::RowMfp;
+use crate::operator::row_mfp::{ApplyToUpdate, RowMfp};
 use crate::operator::subexpressions::shared;
 use crate::trace::batch::NewCombiner;
 use crate::trace::footprint::{Footprint, NegativeCounter};

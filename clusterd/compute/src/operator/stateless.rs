@@ -1,7 +1,7 @@
 //! Small operators without state.
 
 use super::pieces::{BYTES_PER_ROW, ROWS_PER_PIECE, in_pieces};
-use super::row_mfp::RowMfp;
+use super::row_mfp::{ApplyToUpdate, RowMfp};
 use super::subexpressions::shared;
 use crate::data::types::{Rows, ScopeT, T, Updates};
 use crate::data::updates::UpdateReader;

@@ -14,7 +14,7 @@ use crate::data::key::KeyRef;
 use crate::data::rows::RowContainer;
 use crate::data::types::*;
 use crate::operator::outputs::Changes;
-use crate::operator::row_mfp::RowMfp;
+use crate::operator::row_mfp::{ApplyToUpdate, RowMfp};
 use crate::pace::is_piece_spent;
 use crate::trace::RowBatch;
 use differential_dataflow::trace::implementations::BatchContainer;

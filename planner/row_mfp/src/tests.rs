@@ -1,8 +1,9 @@
 //! A compiled MFP agrees with the interpreter.
 
 use super::*;
-use crate::random::Random;
 use plan::Func;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
 use repr::{Date, Decimal, Numeric, SqlType};
 
 fn call(name: &str, args: Vec<ScalarExpr>, ty: &SqlType) -> ScalarExpr {
@@ -54,16 +55,17 @@ fn assert_agrees(
 
 /// Each block has a pair of values with NULLs and now and then another value, so that most have vectors.
 fn assert_blocks_agree(mfp: &Mfp, values: &[Datum<'_>]) {
-    let (mut compiled, mut random) = (RowMfp::new(mfp, &[2]), Random(3));
+    let (mut compiled, mut random) = (RowMfp::new(mfp, &[2]), StdRng::seed_from_u64(3));
     for pair in values.iter().flat_map(|x| values.iter().map(|y| [*x, *y])) {
         let mut rows = [pair; repr::BLOCK_ROWS];
-        let other = (random.below(3) == 0).then(|| values[random.below(values.len())]);
+        let other = (random.random_range(..3usize) == 0)
+            .then(|| values[random.random_range(..values.len())]);
         for value in [Datum::Null; 2].into_iter().chain(other) {
-            rows[random.below(repr::BLOCK_ROWS)][random.below(2)] = value;
+            rows[random.random_range(..repr::BLOCK_ROWS)][random.random_range(..2usize)] = value;
         }
         let (mut block, mut found) = (Block::new(0), vec![None; rows.len()]);
         for row in rows {
-            block.push(Row::pack(row).as_ref(), WideDiff::ONE);
+            block.push(Row::pack(row).as_ref(), 1);
         }
         let left_out = compiled.view_block(&block, |view| {
             view.for_each(view.arity(), |index, row| {
@@ -94,7 +96,7 @@ fn a_block_leaves_out_only_the_rows_that_fail() {
     assert!(compiled.suits_blocks());
     let mut block = Block::new(0);
     for divisor in (-5..).take(repr::BLOCK_ROWS) {
-        block.push(Row::pack([Datum::Int32(divisor)]).as_ref(), WideDiff::ONE);
+        block.push(Row::pack([Datum::Int32(divisor)]).as_ref(), 1);
     }
     assert_eq!(compiled.view_block(&block, |_| {}), 1 << 5);
 }
@@ -330,11 +332,12 @@ fn random_projections_agree_with_the_interpreter() {
         "or_null",
         vec![call("int8div", [0, 1].map(ScalarExpr::Column).into())],
     );
-    let mut random = Random(1);
+    let mut random = StdRng::seed_from_u64(1);
     for round in 0..2000 {
         let mut column = 0;
-        let projection = Vec::from_iter((0..random.below(9)).map(|_| {
-            column = (column + [1, random.below(6)][random.below(2)]) % 6;
+        let projection = Vec::from_iter((0..random.random_range(..9usize)).map(|_| {
+            column =
+                (column + [1, random.random_range(..6usize)][random.random_range(..2usize)]) % 6;
             column
         }));
         let mfp = Mfp::identity(5)
@@ -352,14 +355,14 @@ fn random_projections_agree_with_the_interpreter() {
             .unwrap()
             .unwrap();
 
-        let (left, right) = datums.split_at(random.below(6));
+        let (left, right) = datums.split_at(random.random_range(..6usize));
         let parts = [Row::pack(left), Row::pack(right)];
         let found = RowMfp::new(&mfp, &[left.len(), right.len()])
             .evaluate(&parts.each_ref().map(Row::as_ref), 0);
         assert_eq!(found.unwrap().unwrap().0, expected, "{projection:?}");
 
-        let end = random.below(projection.len() + 1);
-        let start = random.below(end + 1);
+        let end = random.random_range(..projection.len() + 1);
+        let start = random.random_range(..end + 1);
         let viewed =
             RowMfp::with_values(&mfp, start..end).view(&[Row::pack(datums).as_ref()], |view| {
                 let mut packer = repr::RowPacker::new();
@@ -376,16 +379,19 @@ fn random_projections_agree_with_the_interpreter() {
     }
 }
 
-fn random_number(random: &mut Random, columns: usize, depth: usize) -> ScalarExpr {
+fn random_number(random: &mut StdRng, columns: usize, depth: usize) -> ScalarExpr {
     let ty = &SqlType::Int64;
-    if depth == 0 || random.below(4) == 0 {
-        return match random.below(3) {
-            0 => literal(Datum::Int64(INTEGERS[random.below(INTEGERS.len())]), ty),
-            _ => ScalarExpr::Column(random.below(columns)),
+    if depth == 0 || random.random_range(..4usize) == 0 {
+        return match random.random_range(..3usize) {
+            0 => literal(
+                Datum::Int64(INTEGERS[random.random_range(..INTEGERS.len())]),
+                ty,
+            ),
+            _ => ScalarExpr::Column(random.random_range(..columns)),
         };
     }
     let [x, y] = [(); 2].map(|()| random_number(random, columns, depth - 1));
-    match random.below(9) {
+    match random.random_range(..9usize) {
         0 => ScalarExpr::If {
             cond: Box::new(random_condition(random, columns, depth - 1)),
             then: Box::new(x),
@@ -407,8 +413,9 @@ fn random_number(random: &mut Random, columns: usize, depth: usize) -> ScalarExp
     }
 }
 
-fn random_condition(random: &mut Random, columns: usize, depth: usize) -> ScalarExpr {
-    let name = ["lt", "ge", "eq", "ne", "and", "or"][random.below(if depth == 0 { 4 } else { 6 })];
+fn random_condition(random: &mut StdRng, columns: usize, depth: usize) -> ScalarExpr {
+    let name = ["lt", "ge", "eq", "ne", "and", "or"]
+        [random.random_range(..if depth == 0 { 4usize } else { 6 })];
     let operands = [(); 2].map(|()| match name {
         "and" | "or" => random_condition(random, columns, depth - 1),
         _ => random_number(random, columns, depth),
@@ -419,7 +426,7 @@ fn random_condition(random: &mut Random, columns: usize, depth: usize) -> Scalar
 #[test]
 fn random_expressions_fail_for_the_same_rows() {
     let values = [&INTEGERS.map(Datum::Int64)[..], &[Datum::Null]].concat();
-    let random = &mut Random(2);
+    let random = &mut StdRng::seed_from_u64(2);
     let mut by_column = 0;
     for round in 0..1000 {
         let expressions = [2, 3].map(|columns| random_number(random, columns, round % 4));

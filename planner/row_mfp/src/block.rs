@@ -2,14 +2,13 @@
 
 use super::column::{Column, RowMask, rows_in};
 use super::{Output, RowMfp, View};
-use crate::data::types::{T, WideDiff};
 use plan::guarded;
-use repr::{BLOCK_ROWS, Datum, RowBlock, RowRef, ScannedBlock};
+use repr::{BLOCK_ROWS, Datum, Diff, RowBlock, RowRef, ScannedBlock, Timestamp};
 
 /// Updates that wait for their evaluation.
 pub struct Block {
     rows: RowBlock,
-    time: T,
+    time: Timestamp,
     diffs: [i32; BLOCK_ROWS],
 }
 
@@ -21,7 +20,7 @@ pub enum Pushed {
 }
 
 impl Block {
-    pub fn new(time: T) -> Block {
+    pub fn new(time: Timestamp) -> Block {
         Block {
             rows: RowBlock::default(),
             time,
@@ -30,8 +29,8 @@ impl Block {
     }
 
     #[inline(always)]
-    pub fn push(&mut self, row: RowRef<'_>, diff: WideDiff) -> Pushed {
-        if let Ok(diff) = i32::try_from(diff.get())
+    pub fn push(&mut self, row: RowRef<'_>, diff: i128) -> Pushed {
+        if let Ok(diff) = i32::try_from(diff)
             && let Some(index) = self.rows.push(row)
         {
             self.diffs[index] = diff;
@@ -46,14 +45,14 @@ impl Block {
     }
 
     /// Removes all updates, and shows those of the mask.
-    pub fn drain(&mut self, shown: RowMask, mut see: impl FnMut((RowRef<'_>, T, WideDiff))) {
+    pub fn drain(&mut self, shown: RowMask, mut see: impl FnMut((RowRef<'_>, Timestamp, Diff))) {
         let rows = self
             .rows
             .iter()
             .enumerate()
             .take_while(|(index, _)| shown >> index != 0);
         for (index, row) in rows.filter(|(index, _)| shown >> index & 1 == 1) {
-            see((row, self.time, i64::from(self.diffs[index]).into()));
+            see((row, self.time, self.diffs[index].into()));
         }
         self.rows.clear();
     }
@@ -70,19 +69,28 @@ pub struct BlockView<'a> {
 }
 
 impl<'a> BlockView<'a> {
+    #[inline]
     pub fn arity(&self) -> usize {
         self.output.len()
     }
 
-    pub fn time(&self) -> T {
+    /// The rows that have an output.
+    pub fn passing(&self) -> RowMask {
+        self.passing
+    }
+
+    #[inline]
+    pub fn time(&self) -> Timestamp {
         self.block.time
     }
 
+    #[inline]
     pub fn diffs(&self) -> &[i32; BLOCK_ROWS] {
         &self.block.diffs
     }
 
     /// As [`View::value`], for all rows.
+    #[inline]
     pub fn column(&self, column: usize) -> &Column<'a> {
         match self.output[column] {
             Output::Slot(slot) => &self.columns[slot],

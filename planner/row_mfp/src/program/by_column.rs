@@ -5,7 +5,7 @@
 //! usual for each row that is left. Only then can a row fail.
 
 use super::{Program, Step, StepOutcome};
-use crate::operator::row_mfp::column::{Column, RowMask, rows_in};
+use crate::column::{Column, RowMask, rows_in};
 use plan::scalar::EvalCtx;
 use repr::{BLOCK_ROWS, Datum, RowArena};
 use smallvec::SmallVec;
