@@ -21,6 +21,7 @@
 mod overflow;
 
 use super::access::Stored;
+use super::evaluator::{Evaluator, Tier, may_compile};
 use super::expressions::{canonical, has_padding, is_exact};
 use super::first::{FirstRows, Term};
 use super::keyed::KeyTable;
@@ -28,14 +29,16 @@ use super::memory::Reservation;
 use super::pipeline::{Pipeline, Source, Step};
 use super::restriction::Restriction;
 use super::running::PartialAggregate;
+use super::sharing::Consumer;
 use super::spill::sort::{SortOrder, Sorter};
 use super::spill::spool::Spool;
 use super::{Next, Query};
 use plan::agg::{AggregateExpr, AggregateFunc};
-use plan::mfp::{Mfp, MfpPlan, MfpScratch, Values};
+use plan::mfp::{Mfp, MfpPlan, Values};
 use plan::mir::Mir;
 use plan::scalar::ScalarExpr;
-use repr::{Datum, Diff, RowPacker, SqlError};
+use repr::{Datum, Diff, RowPacker, RowRef, SqlError};
+use row_mfp::{RowMfp, View};
 
 /// How many groups are worked on between two looks whether the query is to go on.
 const CHECK_GROUPS: usize = 1 << 12;
@@ -50,6 +53,7 @@ const EXTREMES_MAX: usize = 4;
 struct Grouping<'a> {
     key: usize,
     aggregates: Vec<Aggregate<'a>>,
+    can_spill: bool,
 }
 
 struct Aggregate<'a> {
@@ -90,8 +94,35 @@ struct Groups<'q> {
     /// The size of the table when it became full.
     full_bytes: Option<usize>,
     overflow: Option<Sorter<'q>>,
-    scratch: MfpScratch,
     packer: RowPacker,
+}
+
+/// The key and the arguments of a row, as a block has computed them.
+trait GroupedRow {
+    fn pack_key(&self, key: usize, out: &mut RowPacker);
+    fn with_argument<R>(&self, at: usize, see: impl FnOnce(&Datum<'_>) -> R) -> R;
+}
+
+impl GroupedRow for Values<'_, '_> {
+    fn pack_key(&self, key: usize, out: &mut RowPacker) {
+        (0..key).for_each(|at| out.push(self.get(at)));
+    }
+
+    fn with_argument<R>(&self, at: usize, see: impl FnOnce(&Datum<'_>) -> R) -> R {
+        see(&self.get(at))
+    }
+}
+
+impl GroupedRow for View<'_, '_> {
+    #[inline(always)]
+    fn pack_key(&self, key: usize, out: &mut RowPacker) {
+        self.pack(0..key, out);
+    }
+
+    #[inline(always)]
+    fn with_argument<R>(&self, at: usize, see: impl FnOnce(&Datum<'_>) -> R) -> R {
+        see(self.value(at))
+    }
 }
 
 /// The input of an aggregation, as a block that gives the key and then the arguments.
@@ -221,62 +252,54 @@ impl<'q> Query<'q> {
                 Mfp::identity(grouping.values())
             }
         };
-        let block = MfpPlan::of_values(block, self.env.ctx.clone());
+        let ctx = self.env.ctx;
+        let block = MfpPlan::of_values(block, ctx.clone());
         let (memory, check) = (&self.memory, self.env.limits.check);
         let sorter = || Sorter::new(SortOrder::by_key(grouping.key), memory, check);
-        // A single group would have to be read back whole.
-        let can_spill =
-            grouping.key > 0 || grouping.aggregates.iter().any(Aggregate::counts_distinct);
-        let begin = || Groups {
-            keys: KeyTable::default(),
-            partials: vec![],
-            held: memory.held(),
-            added: vec![],
-            full_bytes: None,
-            overflow: None,
-            scratch: MfpScratch::new(),
-            packer: RowPacker::new(),
+        let begin = || {
+            let groups = Groups {
+                keys: KeyTable::default(),
+                partials: vec![],
+                held: memory.held(),
+                added: vec![],
+                full_bytes: None,
+                overflow: None,
+                packer: RowPacker::new(),
+            };
+            (groups, Evaluator::default())
         };
-        let groups = self.share(&input, &begin, &|groups, row, diff| {
-            let Groups {
-                keys,
-                partials,
-                held,
-                scratch,
-                packer,
-                full_bytes,
-                overflow,
-                added: _,
-            } = groups;
+        let take = |(groups, evaluator): &mut (_, Evaluator), row: RowRef<'_>, diff| {
             if diff < 0 {
                 return Err(SqlError::internal(
                     "an aggregated row has a negative multiplicity",
                 ));
             }
-            let added = block.with_values(row, scratch, |values| {
-                if !can_spill {
-                    return held.add(grouping.add(values, diff, keys, partials, packer));
+            let compile = || {
+                let (block, arguments) = (block.mfp(), grouping.key..grouping.values());
+                (row.arity() == block.input_arity && may_compile(block, ctx))
+                    .then(|| RowMfp::with_values(block, arguments).with_ctx(ctx.clone()))
+            };
+            let added = match evaluator.tier(compile) {
+                Tier::Compiled(block) => {
+                    block.view(&[row], |row| grouping.take(&row, diff, groups, &sorter))
                 }
-                if held.is_full() {
-                    let full_bytes = *full_bytes.get_or_insert(held.bytes());
-                    let may_grow = held.bytes() - full_bytes <= full_bytes / GROWTH_PART;
-                    packer.clear();
-                    (0..grouping.key).for_each(|at| packer.push(values.get(at)));
-                    if !may_grow || keys.find(packer.as_row_ref()).is_none() {
-                        (grouping.key..grouping.values())
-                            .for_each(|at| packer.push(values.get(at)));
-                        let overflow = overflow.get_or_insert_with(sorter);
-                        return overflow.push(packer.as_row_ref(), diff);
-                    }
-                }
-                held.grow(grouping.add(values, diff, keys, partials, packer))
-            })?;
-            added.transpose()?;
-            Ok(Next::More)
-        })?;
+                Tier::Interpreted(scratch) => block.with_values(row, scratch, |row| {
+                    grouping.take(&row, diff, groups, &sorter)
+                }),
+            };
+            added?.unwrap_or(Ok(()))
+        };
+        let consumer = Consumer {
+            begin: &begin,
+            take: &take,
+            block: Some(block.mfp()),
+        };
+        let mut groups = self
+            .share(&input, consumer)?
+            .into_iter()
+            .map(|(groups, _)| groups);
         drop(input);
-        let mut groups = groups.into_iter();
-        let mut all = groups.next().unwrap_or_else(begin);
+        let mut all = groups.next().expect("a consumer has a state");
         groups.try_for_each(|more| grouping.merge(&mut all, more, check))?;
         self.finish_groups(all, grouping)
     }
@@ -334,9 +357,12 @@ impl<'a> Grouping<'a> {
                 (None, literal) => Argument::Literal(literal.expect("a column or a literal")),
             },
         };
+        let aggregates = Vec::from_iter(aggregates.iter().map(aggregate));
         Grouping {
             key,
-            aggregates: aggregates.iter().map(aggregate).collect(),
+            // A single group would have to be read back whole.
+            can_spill: key > 0 || aggregates.iter().any(Aggregate::counts_distinct),
+            aggregates,
         }
     }
 
@@ -353,21 +379,49 @@ impl<'a> Grouping<'a> {
             .map(|a| PartialAggregate::new(a.expr))
     }
 
-    /// Takes in a row; returns how many bytes more are held.
+    /// Takes in a row, or sends it to the overflow of a full table.
     #[inline]
-    fn add(
+    fn take<'q>(
         &self,
-        values: Values<'_, '_>,
+        row: &impl GroupedRow,
         diff: Diff,
-        keys: &mut KeyTable,
-        partials: &mut Vec<PartialAggregate>,
-        packer: &mut RowPacker,
-    ) -> usize {
+        groups: &mut Groups<'q>,
+        new_sorter: &dyn Fn() -> Sorter<'q>,
+    ) -> Result<(), SqlError> {
+        let Groups { packer, held, .. } = groups;
+        packer.clear();
+        row.pack_key(self.key, packer);
+        if !self.can_spill {
+            let bytes = self.add(row, diff, groups);
+            return groups.held.add(bytes);
+        }
+        if held.is_full() {
+            let full_bytes = *groups.full_bytes.get_or_insert(held.bytes());
+            let may_grow = held.bytes() - full_bytes <= full_bytes / GROWTH_PART;
+            if !may_grow || groups.keys.find(packer.as_row_ref()).is_none() {
+                for at in self.key..self.values() {
+                    row.with_argument(at, |value| packer.push(*value));
+                }
+                let overflow = groups.overflow.get_or_insert_with(new_sorter);
+                return overflow.push(packer.as_row_ref(), diff);
+            }
+        }
+        let bytes = self.add(row, diff, groups);
+        groups.held.grow(bytes)
+    }
+
+    /// Adds a row to the group whose key has been packed; returns how many bytes more are held.
+    #[inline(always)]
+    fn add(&self, row: &impl GroupedRow, diff: Diff, groups: &mut Groups<'_>) -> usize {
+        let Groups {
+            keys,
+            partials,
+            packer,
+            ..
+        } = groups;
         let (group, is_new) = if self.key == 0 && !keys.rows.is_empty() {
             (0, false)
         } else {
-            packer.clear();
-            (0..self.key).for_each(|at| packer.push(values.get(at)));
             keys.number(packer.as_row_ref())
         };
         let width = self.aggregates.len();
@@ -378,8 +432,11 @@ impl<'a> Grouping<'a> {
         }
         let partials = &mut partials[group * width..(group + 1) * width];
         for (partial, aggregate) in partials.iter_mut().zip(&self.aggregates) {
-            let value = aggregate.argument.value(|at| values.get(at));
-            more += partial.add(&aggregate.expr.func, value, diff);
+            let mut add = |value: &Datum<'_>| partial.add(&aggregate.expr.func, value, diff);
+            more += match &aggregate.argument {
+                Argument::Value(at) => row.with_argument(*at, add),
+                Argument::Literal(literal) => add(literal),
+            };
         }
         more
     }

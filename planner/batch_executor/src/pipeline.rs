@@ -11,7 +11,7 @@
 //!
 //! A step handles one row at a time and keeps no state between rows. So nothing is buffered between
 //! steps, a sink can stop the scan early (`Next::Enough`), and threads can run the same steps on
-//! different parts of a relation. An operator that needs all its input, such as grouping, is the
+//! different parts of a relation (`sharing`). An operator that needs all its input, such as grouping, is the
 //! sink of one pipeline and the source of the next.
 //!
 //! Each row has a multiplicity, which Negate makes negative. A pipeline that may have such rows is
@@ -19,27 +19,25 @@
 //! grouping or a limit. Parallel scans deliver rows in no fixed order.
 
 use super::access::LocalPath;
+use super::evaluator::Evaluator;
 use super::lookup::Lookup;
 use super::memory::{QueryMemory, Reservation};
+use super::prefilter::Prefilter;
 use super::probe::Probe;
 use super::profile::{Counter, OperatorGuard, enter_source};
 use super::recursive::Recursion;
+use super::sharing::Consumer;
 use super::spill::join::GraceJoin;
 use super::spill::run::{Run, RunReader};
 use super::spill::spool::{Materialized, Spool};
 use super::work::{Runner, Ticks};
-use super::{Next, OpenIndex, Query, RowSink};
-use plan::effort;
-use plan::guard::guarded;
-use plan::mfp::{MfpPlan, MfpScratch};
+use super::{Next, OpenIndex, Parts, Query, RowSink};
+use plan::mfp::{Mfp, MfpPlan};
 use plan::scalar::ScalarExpr;
+use plan::scalar::eval::EvalCtx;
 use plan::table_func::TableFunc;
 use repr::{Diff, GlobalId, Row, RowArena, RowList, RowPacker, RowRef, SqlError};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
-
-/// Threads that share a relation take so many rows of it at a time.
-const SHARED_ROWS: usize = 16 * 1024;
+use std::sync::Arc;
 
 pub(super) struct Pipeline<'q> {
     pub source: Source<'q>,
@@ -105,6 +103,16 @@ pub(super) enum Step<'q> {
         found: MfpPlan,
     },
     Count(Counter<'q>),
+}
+
+impl Step<'_> {
+    /// The block, if the step is nothing else.
+    pub fn block(&self) -> Option<&Mfp> {
+        let Step::Block(block) = self else {
+            return None;
+        };
+        Some(block.mfp())
+    }
 }
 
 /// Rows that were gathered, with how often each occurs.
@@ -204,7 +212,10 @@ impl RowBuffer {
 /// What a step needs for one row at a time.
 #[derive(Default)]
 struct Scratch {
-    mfp: MfpScratch,
+    /// For the block that makes the step's output.
+    output_block: Evaluator,
+    /// For the block over the rows that an index finds.
+    found_block: Evaluator,
     found: RowPacker,
     row: RowPacker,
 }
@@ -258,8 +269,31 @@ impl<'r> PipelineDriver<'r> {
         }
     }
 
+    /// Takes all rows of a source. `block` is the first that they meet, here or in the sink.
+    pub fn scan(
+        &mut self,
+        block: Option<&Mfp>,
+        source: impl FnOnce(RowSink<'_>) -> Result<Next, SqlError>,
+        sink: RowSink<'_>,
+    ) -> Result<Next, SqlError> {
+        let mut prefilter = Prefilter::new(block, self.runner.ctx);
+        let next = source(&mut |row, diff| {
+            self.ticks.tick()?;
+            prefilter.push(row, diff, |row, diff| self.take_counted(row, diff, sink))
+        })?;
+        match next {
+            Next::More => prefilter.flush(&mut |row, diff| self.take_counted(row, diff, sink)),
+            Next::Enough => Ok(Next::Enough),
+        }
+    }
+
     #[inline]
-    fn take(&mut self, row: RowRef<'_>, diff: Diff, sink: RowSink<'_>) -> Result<Next, SqlError> {
+    pub fn take(
+        &mut self,
+        row: RowRef<'_>,
+        diff: Diff,
+        sink: RowSink<'_>,
+    ) -> Result<Next, SqlError> {
         self.ticks.tick()?;
         self.take_counted(row, diff, sink)
     }
@@ -281,9 +315,19 @@ impl<'r> PipelineDriver<'r> {
 impl Query<'_> {
     /// Shows `sink` what comes out of a pipeline.
     pub fn run(&self, pipeline: &Pipeline<'_>, sink: RowSink<'_>) -> Result<Next, SqlError> {
-        let mut way = PipelineDriver::new(self.runner, &pipeline.steps);
-        let mut take = |row: RowRef<'_>, diff: Diff| way.take(row, diff, sink);
-        match &pipeline.source {
+        // Another source would do more work for the rows that a prefilter reads ahead.
+        let is_scan = matches!(pipeline.source, Source::Relation(_));
+        let block = pipeline
+            .steps
+            .first()
+            .filter(|_| is_scan)
+            .and_then(Step::block);
+        let source = |sink: RowSink<'_>| self.read_source(&pipeline.source, sink);
+        PipelineDriver::new(self.runner, &pipeline.steps).scan(block, source, sink)
+    }
+
+    pub fn read_source(&self, source: &Source<'_>, sink: RowSink<'_>) -> Result<Next, SqlError> {
+        match source {
             Source::Relation(id) => {
                 let parts = if self.in_order {
                     None
@@ -291,96 +335,32 @@ impl Query<'_> {
                     self.env.relations.parts(*id)?
                 };
                 match parts {
-                    Some(parts) => parts.scan(0..parts.count(), &mut take),
-                    None => self.env.relations.scan(*id, &mut take),
+                    Some(parts) => parts.scan(0..parts.count(), sink),
+                    None => self.env.relations.scan(*id, sink),
                 }
             }
-            Source::Index { path, .. } => path.read(&mut take),
-            Source::Rows(rows) => {
-                for (row, diff) in rows.iter() {
-                    if take(row, diff)? == Next::Enough {
-                        return Ok(Next::Enough);
-                    }
-                }
-                Ok(Next::More)
-            }
+            Source::Index { path, .. } => path.read(sink),
+            Source::Rows(rows) => rows.scan(0..rows.count(), sink),
             Source::Run(run) => {
                 let mut reader = RunReader::new(Arc::clone(run));
                 while let Some((row, diff)) = reader.next_row()? {
-                    if take(row, diff)? == Next::Enough {
+                    if sink(row, diff)? == Next::Enough {
                         return Ok(Next::Enough);
                     }
                 }
                 Ok(Next::More)
             }
-            Source::GraceJoin(join) => join.run(self, &mut take),
-            Source::Recursive(recursion) => self.repeat(recursion, &mut take),
+            Source::GraceJoin(join) => join.run(self, sink),
+            Source::Recursive(recursion) => self.repeat(recursion, sink),
             Source::Several(pipelines) => {
                 for input in pipelines {
-                    if self.run(input, &mut take)? == Next::Enough {
+                    if self.run(input, sink)? == Next::Enough {
                         return Ok(Next::Enough);
                     }
                 }
                 Ok(Next::More)
             }
         }
-    }
-
-    /// Shows what comes out of a pipeline to several who gather it, each on a thread: `begin` makes
-    /// one, and `sink` gives it a row. Which gets which differs from time to time.
-    pub fn share<S: Send>(
-        &self,
-        pipeline: &Pipeline<'_>,
-        begin: &(dyn Fn() -> S + Sync),
-        sink: &(dyn Fn(&mut S, RowRef<'_>, Diff) -> Result<Next, SqlError> + Sync),
-    ) -> Result<Vec<S>, SqlError> {
-        let parts = match &pipeline.source {
-            Source::Relation(id) => self.env.relations.parts(*id)?,
-            Source::Index { .. }
-            | Source::Rows(_)
-            | Source::Run(_)
-            | Source::GraceJoin(_)
-            | Source::Several(_)
-            | Source::Recursive(_) => None,
-        };
-        let Some(parts) = parts.filter(|parts| parts.count() >= 2 * SHARED_ROWS) else {
-            let mut all = begin();
-            self.run(pipeline, &mut |row, diff| sink(&mut all, row, diff))?;
-            return Ok(vec![all]);
-        };
-        let (parts, runner, steps) = (&*parts, self.runner, &pipeline.steps[..]);
-        let next = AtomicUsize::new(0);
-        let read = || {
-            let (mut own, mut way) = (begin(), PipelineDriver::new(runner, steps));
-            loop {
-                let first = next.fetch_add(SHARED_ROWS, Ordering::Relaxed);
-                if first >= parts.count() {
-                    return Ok(own);
-                }
-                let numbers = first..parts.count().min(first + SHARED_ROWS);
-                let mut take = |row: RowRef<'_>, diff: Diff| {
-                    way.take(row, diff, &mut |row, diff| sink(&mut own, row, diff))
-                };
-                parts.scan(numbers, &mut take)?;
-            }
-        };
-        let (all, interrupt) = (Mutex::new(vec![]), effort::current());
-        self.env
-            .threads
-            .share(parts.count() / SHARED_ROWS - 1, &|| {
-                let read = || guarded(read);
-                let own = match interrupt.clone() {
-                    Some(interrupt) => effort::interruptible(interrupt, read),
-                    None => read(),
-                };
-                if own.is_err() {
-                    next.store(parts.count(), Ordering::Relaxed);
-                }
-                let mut all = all.lock().unwrap_or_else(PoisonError::into_inner);
-                all.push(own);
-            });
-        let all = all.into_inner().unwrap_or_else(PoisonError::into_inner);
-        all.into_iter().collect()
     }
 
     /// Gathers what comes out of a pipeline.
@@ -407,10 +387,12 @@ impl Query<'_> {
             })?;
             return all.finish();
         }
-        let gathered = self.share(pipeline, &begin, &|gathered, row, diff| {
-            gathered.push(row, diff)?;
-            Ok(Next::More)
-        })?;
+        let consumer = Consumer {
+            begin: &begin,
+            take: &|gathered, row, diff| gathered.push(row, diff),
+            block: None,
+        };
+        let gathered = self.share(pipeline, consumer)?;
         Spool::concat(memory, gathered)
     }
 }
@@ -434,7 +416,10 @@ impl Runner<'_> {
         match step {
             Step::Block(block) => {
                 own.row.clear();
-                if block.evaluate_into(row, &mut own.mfp, &mut own.row)? {
+                if own
+                    .output_block
+                    .evaluate(block, self.ctx, &[row], &mut own.row)?
+                {
                     let row = own.row.as_row_ref();
                     self.push(steps, row, diff, scratch, ticks, sink)
                 } else {
@@ -473,7 +458,10 @@ impl Runner<'_> {
                 for (found, times) in with.find(key) {
                     ticks.tick()?;
                     own.row.clear();
-                    if !then.evaluate_pair_into([rest, found], &mut own.mfp, &mut own.row)? {
+                    if !own
+                        .output_block
+                        .evaluate(then, self.ctx, &[rest, found], &mut own.row)?
+                    {
                         continue;
                     }
                     let row = own.row.as_row_ref();
@@ -495,7 +483,8 @@ impl Runner<'_> {
                     return Ok(Next::More);
                 }
                 let Scratch {
-                    mfp,
+                    output_block,
+                    found_block,
                     found: packed,
                     row,
                 } = own;
@@ -503,8 +492,13 @@ impl Runner<'_> {
                     ticks.tick()?;
                     packed.clear();
                     row.clear();
-                    let is_kept = found.evaluate_into(read, mfp, packed)?
-                        && then.evaluate_pair_into([rest, packed.as_row_ref()], mfp, row)?;
+                    let is_kept = found_block.evaluate(found, self.ctx, &[read], packed)?
+                        && output_block.evaluate(
+                            then,
+                            self.ctx,
+                            &[rest, packed.as_row_ref()],
+                            row,
+                        )?;
                     if !is_kept {
                         return Ok(Next::More);
                     }
@@ -515,7 +509,10 @@ impl Runner<'_> {
             Step::Probe(probe) => probe.path.read(&row.unpack(), *self, &mut |found, times| {
                 ticks.tick()?;
                 own.row.clear();
-                if !(probe.then).evaluate_pair_into([row, found], &mut own.mfp, &mut own.row)? {
+                if !own
+                    .output_block
+                    .evaluate(&probe.then, self.ctx, &[row, found], &mut own.row)?
+                {
                     return Ok(None);
                 }
                 let (row, diff) = (own.row.as_row_ref(), multiply_diffs(diff, times)?);
@@ -530,14 +527,14 @@ impl Runner<'_> {
             }
             Step::IndexAntiJoin { key, from, found } => {
                 let (key, rest) = split(row, *key);
-                match own.find_first(&**from, key, found, ticks)? {
+                match own.find_first(&**from, key, found, self.ctx, ticks)? {
                     true => Ok(Next::More),
                     false => self.push(steps, rest, diff, scratch, ticks, sink),
                 }
             }
             Step::IndexSemiJoin { key, from, found } => {
                 let (key, rest) = split(row, *key);
-                if !own.find_first(&**from, key, found, ticks)? {
+                if !own.find_first(&**from, key, found, self.ctx, ticks)? {
                     return Ok(Next::More);
                 }
                 own.row.clear();
@@ -556,6 +553,7 @@ impl Scratch {
         index: &dyn OpenIndex,
         key: RowRef<'_>,
         block: &MfpPlan,
+        ctx: &EvalCtx,
         ticks: &mut Ticks<'_>,
     ) -> Result<bool, SqlError> {
         let mut is_found = false;
@@ -564,7 +562,9 @@ impl Scratch {
             index.find(key, &mut |read, _| {
                 ticks.tick()?;
                 self.found.clear();
-                is_found = block.evaluate_into(read, &mut self.mfp, &mut self.found)?;
+                is_found = self
+                    .found_block
+                    .evaluate(block, ctx, &[read], &mut self.found)?;
                 Ok(if is_found { Next::Enough } else { Next::More })
             })?;
         }

@@ -43,8 +43,21 @@ impl PartialAggregate {
     }
 
     /// Takes in a value that occurs so many times; returns how many bytes more are kept.
+    #[inline(always)]
+    pub fn add(&mut self, func: &AggregateFunc, value: &Datum<'_>, times: Diff) -> usize {
+        // A value that has just been computed is slow to copy, so the most frequent case reads it in place.
+        if let (PartialAggregate::Numeric(Some(sum), _), Datum::Numeric(value), 1) =
+            (&mut *self, value, times)
+            && let Some(next) = small_sum(sum, value)
+        {
+            *sum = next;
+            return 0;
+        }
+        self.add_any(func, *value, times)
+    }
+
     #[inline]
-    pub fn add(&mut self, func: &AggregateFunc, value: Datum<'_>, times: Diff) -> usize {
+    fn add_any(&mut self, func: &AggregateFunc, value: Datum<'_>, times: Diff) -> usize {
         if value.is_null() && !matches!(func, AggregateFunc::ArrayAgg { .. }) {
             return 0;
         }
@@ -96,15 +109,15 @@ impl PartialAggregate {
             (PartialAggregate::Sums(sums), PartialAggregate::Sums(more)) => sums.merge(&more),
             (this @ PartialAggregate::Numeric(..), PartialAggregate::Numeric(sum, rest)) => {
                 for (row, times) in rest {
-                    this.add(func, row.column(0), times);
+                    this.add_any(func, row.column(0), times);
                 }
                 if let Some(sum) = sum {
-                    this.add(func, Datum::Numeric(sum), 1);
+                    this.add_any(func, Datum::Numeric(sum), 1);
                 }
             }
             (this @ PartialAggregate::Best(_), PartialAggregate::Best(best)) => {
                 if let Some(best) = best {
-                    this.add(func, best.column(0), 1);
+                    this.add_any(func, best.column(0), 1);
                 }
             }
             (PartialAggregate::Distinct(values), PartialAggregate::Distinct(more)) => {
@@ -154,6 +167,15 @@ impl PartialAggregate {
         out.push(aggregate.eval(values, &arena)?);
         Ok(())
     }
+}
+
+/// The sum of two numerics of one scale, if all mantissas have 64 bits.
+#[inline(always)]
+fn small_sum(left: &Numeric, right: &Numeric) -> Option<Numeric> {
+    let mantissa = left
+        .small_mantissa()?
+        .checked_add(right.small_mantissa()?)?;
+    Numeric::from_small(mantissa, left.scale()).filter(|_| left.scale() == right.scale())
 }
 
 /// Whether an aggregate that keeps one value prefers this one to the best so far.

@@ -73,12 +73,12 @@ impl CurrentGroup<'_> {
         for ((partial, sorter), of) in self.partials.iter_mut().zip(&self.grouping.aggregates) {
             let value = of.argument.value(|at| values[at]);
             if !of.counts_distinct() {
-                self.others.add(partial.add(&of.expr.func, value, diff))?;
+                self.others.add(partial.add(&of.expr.func, &value, diff))?;
             } else if let Some(sorter) = sorter {
                 sorter.push(Row::pack_slice(&[value]).as_ref(), 1)?;
             } else {
                 self.distinct
-                    .grow(partial.add(&of.expr.func, value, diff))?;
+                    .grow(partial.add(&of.expr.func, &value, diff))?;
                 if self.distinct.is_full()
                     && let PartialAggregate::Distinct(values) = partial
                 {

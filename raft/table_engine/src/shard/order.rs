@@ -254,19 +254,34 @@ impl Run {
     }
 
     /// Compares the first columns of the row at position `at` with a key.
+    #[inline]
     fn compare(&self, at: usize, key: &Key<'_>) -> Ordering {
         if key.values.is_empty() {
             return Ordering::Equal;
         }
-        self.order.prefixes[at].cmp(&key.prefix).then_with(|| {
-            let skipped = usize::from(key.is_exact && self.has_one_type);
-            let row = self.key_row(at);
-            let columns = self.order.columns.iter().zip(key.values).skip(skipped);
-            let mut orders = columns.map(|(column, value)| column.value(row).cmp(value));
-            orders
-                .find(|order| order.is_ne())
-                .unwrap_or(Ordering::Equal)
-        })
+        let by_prefix = self.order.prefixes[at].cmp(&key.prefix);
+        let skipped = usize::from(key.is_exact && self.has_one_type);
+        // The row is seldom in a cache.
+        if by_prefix.is_ne() || skipped == key.values.len() {
+            return by_prefix;
+        }
+        let row = self.key_row(at);
+        let columns = self.order.columns.iter().zip(key.values).skip(skipped);
+        let mut orders = columns.map(|(column, value)| column.value(row).cmp(value));
+        orders
+            .find(|order| order.is_ne())
+            .unwrap_or(Ordering::Equal)
+    }
+
+    /// The first position whose prefix is not less than that of a key. If keys ascend with time, most batches lie
+    /// entirely on one side of it.
+    fn first_with_prefix(&self, key: &Key<'_>) -> usize {
+        match &*self.order.prefixes {
+            _ if key.values.is_empty() => 0,
+            [first, ..] if *first >= key.prefix => 0,
+            all @ [.., last] if *last < key.prefix => all.len(),
+            all => all.partition_point(|prefix| *prefix < key.prefix),
+        }
     }
 
     /// The positions between two keys.
@@ -282,14 +297,23 @@ impl Run {
             Bound::Unbounded => true,
         };
         let len = self.order.rows.len();
-        let first = partition_point(0..len, is_before);
-        // Most ranges are short, so the search for the end takes growing steps from the start.
-        let mut step = 1;
-        while first + step <= len && is_within(first + step - 1) {
-            step *= 2;
-        }
-        first..partition_point(first + step / 2..len.min(first + step - 1), is_within)
+        let least = match from {
+            Bound::Included(key) | Bound::Excluded(key) => self.first_with_prefix(key),
+            Bound::Unbounded => 0,
+        };
+        let first = gallop(least..len, is_before);
+        first..gallop(first..len, is_within)
     }
+}
+
+/// As [`partition_point`], in growing steps from the start: most ranges, and most ties of prefixes, are short.
+#[inline]
+fn gallop(positions: std::ops::Range<usize>, holds: impl Fn(usize) -> bool) -> usize {
+    let (first, mut step) = (positions.start, 1);
+    while first + step <= positions.end && holds(first + step - 1) {
+        step *= 2;
+    }
+    partition_point(first + step / 2..positions.end.min(first + step - 1), holds)
 }
 
 /// The first position for which `holds` is false.
