@@ -112,6 +112,13 @@ impl Overflow<'_> {
 impl<'q> Query<'q> {
     /// The rows of a consolidated pipeline.
     pub fn answer(&self, input: Pipeline<'_>, demand: OutputSpec<'_>) -> Result<Answer, SqlError> {
+        let sorted = demand.finishing.filter(|of| !of.order_by.is_empty());
+        let input = match sorted.and_then(|of| Some((of, of.wanted()?))) {
+            Some((of, wanted)) => self
+                .candidates(&input, &of.order_by, wanted)?
+                .unwrap_or(input),
+            None => input,
+        };
         let (mut rows, mut held) = (vec![], self.memory.held());
         let (mut overflow, mut count) = (None::<Overflow<'_>>, 0u64);
         let (mut bytes, bytes_max) = (

@@ -113,6 +113,18 @@ impl Step<'_> {
         };
         Some(block.mfp())
     }
+
+    pub fn is_join(&self) -> bool {
+        match self {
+            Step::Block(_) | Step::Negate | Step::FlatMap { .. } | Step::Count(_) => false,
+            Step::Join { .. }
+            | Step::Find { .. }
+            | Step::Probe(_)
+            | Step::AntiJoin { .. }
+            | Step::IndexAntiJoin { .. }
+            | Step::IndexSemiJoin { .. } => true,
+        }
+    }
 }
 
 /// Rows that were gathered, with how often each occurs.

@@ -45,7 +45,20 @@ impl PartialAggregate {
     /// Takes in a value that occurs so many times; returns how many bytes more are kept.
     #[inline(always)]
     pub fn add(&mut self, func: &AggregateFunc, value: &Datum<'_>, times: Diff) -> usize {
-        // A value that has just been computed is slow to copy, so the most frequent case reads it in place.
+        // A value that has just been computed is slow to copy, so the most frequent cases read it in place.
+        if let PartialAggregate::Sums(sums) = self {
+            let plain = match (func, value) {
+                (_, Datum::Null) => return 0,
+                (AggregateFunc::Count, _) => Some(1),
+                (AggregateFunc::SumInt, Datum::Int16(value)) => Some(i32::from(*value)),
+                (AggregateFunc::SumInt, Datum::Int32(value)) => Some(*value),
+                _ => None,
+            };
+            if let Some(value) = plain {
+                sums.add(func, Datum::Int32(value), times);
+                return 0;
+            }
+        }
         if let (PartialAggregate::Numeric(Some(sum), _), Datum::Numeric(value), 1) =
             (&mut *self, value, times)
             && let Some(next) = small_sum(sum, value)

@@ -69,7 +69,11 @@ impl Query<'_> {
                 return (inputs.iter()).try_for_each(|of| self.share_input(of, &steps, consumer));
             }
             Source::Relation(_) => relation.as_deref(),
-            Source::Rows(rows) => Some(&**rows as &dyn Parts),
+            // Those of a VALUES list or a series keep their order, unless a join or groups disturb it anyway.
+            Source::Rows(rows) => {
+                let joins = steps.iter().any(|of| of.iter().any(Step::is_join));
+                (joins || consumer.consumer.block.is_some()).then_some(&**rows as &dyn Parts)
+            }
             Source::Index { .. } | Source::Run(_) | Source::GraceJoin(_) | Source::Recursive(_) => {
                 None
             }

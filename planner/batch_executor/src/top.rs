@@ -7,8 +7,9 @@ use super::expressions::{is_constant, is_exact};
 use super::first::{FirstRows, Term};
 use super::keyed::KeyTable;
 use super::memory::Reservation;
-use super::pipeline::{Pipeline, split};
+use super::pipeline::{Pipeline, Source, split};
 use super::restriction::Restriction;
+use super::sharing::Consumer;
 use super::spill::sort::{SortOrder, Sorter};
 use super::spill::spool::Spool;
 use super::{AccessPlanner, Next, Query};
@@ -17,9 +18,13 @@ use plan::mfp::Mfp;
 use plan::mir::{ColumnOrder, Mir};
 use plan::scalar::ScalarExpr;
 use repr::{ColumnType, Datum, Diff, Row, RowArena, RowPacker, RowRef, SqlError, SqlState};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Fewer rows than these are not worth looking which of them are the first.
 const UNSORTED_ROWS_MIN: usize = 1024;
+
+/// Threads look for the first rows of a relation if at most one in this many is wanted.
+const CANDIDATES_PART: u64 = 16;
 
 /// The rows of one group so far.
 #[derive(Default)]
@@ -91,12 +96,7 @@ impl<'q> Query<'q> {
         let (mut held, mut packer) = (self.memory.held(), RowPacker::new());
         let mut overflow = None::<Sorter<'_>>;
         self.run(input, &mut |row, diff| {
-            if diff < 0 {
-                return Err(SqlError::new(
-                    SqlState::INTERNAL_ERROR,
-                    "a row to be limited has a negative multiplicity",
-                ));
-            }
+            let diff = checked_multiplicity(diff)?;
             packer.clear();
             if !group_key.is_empty() {
                 let (columns, arena) = (row.unpack(), RowArena::new());
@@ -147,6 +147,62 @@ impl<'q> Query<'q> {
             }
         }
         Ok(top.finish()?.into_pipeline())
+    }
+
+    /// A superset of the first rows of a consolidated pipeline, found by all threads. `None` if that is not worth it,
+    /// or if they do not fit in memory.
+    pub fn candidates(
+        &self,
+        input: &Pipeline<'_>,
+        order_key: &[ColumnOrder],
+        wanted: u64,
+    ) -> Result<Option<Pipeline<'q>>, SqlError> {
+        let Source::Relation(id) = input.source else {
+            return Ok(None);
+        };
+        if wanted.saturating_mul(CANDIDATES_PART) > self.env.relations.size(id)?
+            || self.env.ctx.sequences.is_some()
+        {
+            return Ok(None);
+        }
+        let (memory, is_full) = (&self.memory, AtomicBool::new(false));
+        let begin = || {
+            let (wanted, limit) = (Some(wanted), None);
+            let rows = vec![];
+            (
+                Group {
+                    rows,
+                    wanted,
+                    limit,
+                },
+                memory.held(),
+            )
+        };
+        let take = |(group, held): &mut (Group, Reservation), row: RowRef<'_>, diff| {
+            group.add(row, checked_multiplicity(diff)?, order_key, held)?;
+            if held.is_full() {
+                is_full.store(true, Ordering::Relaxed);
+                return Err(SqlError::internal("the candidates do not fit in memory"));
+            }
+            Ok(())
+        };
+        let consumer = Consumer {
+            begin: &begin,
+            take: &take,
+            block: None,
+        };
+        let groups = match self.share(input, consumer) {
+            Err(_) if is_full.load(Ordering::Relaxed) => return Ok(None),
+            groups => groups?,
+        };
+        let mut rows = Spool::new(&self.memory);
+        for (group, _held) in groups {
+            for at in sorted(&group.rows, order_key, Some(wanted)) {
+                let (row, diff) = &group.rows[at];
+                rows.push(row.as_ref(), *diff)?;
+            }
+        }
+        Ok(Some(rows.finish()?.into_pipeline()))
     }
 
     /// A sorter with the rows of the groups, each after its key.
@@ -245,6 +301,16 @@ impl<'q> AccessPlanner<'q> {
             )),
         }
     }
+}
+
+fn checked_multiplicity(diff: Diff) -> Result<Diff, SqlError> {
+    if diff < 0 {
+        return Err(SqlError::new(
+            SqlState::INTERNAL_ERROR,
+            "a row to be limited has a negative multiplicity",
+        ));
+    }
+    Ok(diff)
 }
 
 impl Group {

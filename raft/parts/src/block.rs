@@ -15,7 +15,7 @@ use std::ops::Range;
 use std::sync::OnceLock;
 
 use fault_injection::Bug;
-use repr::{Diff, Timestamp};
+use repr::{Diff, RowRef, Timestamp};
 use repr::{byte_prefix, compare_bytes};
 
 use crate::part::FORMAT;
@@ -40,6 +40,8 @@ pub struct Block {
     slots: Vec<Slot>,
     /// Only a block that was read from a part has one. The first search fills it.
     directory: Option<OnceLock<KeyDirectory>>,
+    /// The answer of [`Block::holds_valid_rows`], once it has been asked for.
+    holds_valid_rows: OnceLock<bool>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -100,8 +102,16 @@ impl Block {
         (0..self.len()).map(|index| self.entry(index))
     }
 
+    /// Whether the value of each entry is a valid row. A cached block is checked only once for all its readers.
+    #[inline]
+    pub fn holds_valid_rows(&self) -> bool {
+        let is_row = |entry: Entry<'_>| RowRef::from_bytes(entry.value).is_ok();
+        *(self.holds_valid_rows).get_or_init(|| self.entries().all(is_row))
+    }
+
     #[inline]
     pub fn push(&mut self, entry: Entry<'_>) {
+        self.holds_valid_rows.take();
         let key = self.bytes.len() as u32;
         self.bytes.extend_from_slice(entry.key);
         let value = self.bytes.len() as u32;
@@ -244,6 +254,7 @@ impl Block {
             bytes,
             slots,
             directory: Some(OnceLock::new()),
+            holds_valid_rows: OnceLock::new(),
         })
     }
 }

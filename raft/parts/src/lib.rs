@@ -1,7 +1,8 @@
 //! Parts: immutable, sorted files of updates.
 //!
 //! What this is: their format, and how to write, search, sort and merge them. An [`Entry`] is a key,
-//! a value, a time and a difference. Keys and values are bytes here.
+//! a value, a time and a difference. Keys and values are bytes here, though a block remembers whether
+//! its values are valid rows.
 //!
 //! What this is not: it knows no tables (crate `table_engine`), and reaches files only through a
 //! [`Store`].

@@ -253,17 +253,18 @@ impl Merge {
     /// The group at which [`Merge::advance`] has stopped.
     #[inline]
     pub fn group(&self) -> Group<'_> {
-        let (input, at) = self.current;
-        let (key, value) = self
-            .left_block
-            .as_ref()
-            .unwrap_or(&self.inputs[input].block)
-            .pair(at);
+        let (key, value) = self.block().pair(self.current.1);
         Group {
             key,
             value,
             updates: &self.updates,
         }
+    }
+
+    /// The block that has the key and the value of [`Merge::group`].
+    #[inline]
+    pub fn block(&self) -> &Block {
+        (self.left_block.as_ref()).unwrap_or(&self.inputs[self.current.0].block)
     }
 
     /// The next group that has updates.

@@ -49,10 +49,17 @@ impl RowCursor {
 
 #[inline]
 fn next_stored(merge: &mut Merge) -> Result<Option<(RowRef<'_>, Diff)>> {
-    merge
-        .next_group()?
-        .map(|group| Ok((as_row(group.value)?, group.count())))
-        .transpose()
+    if merge.next_group()?.is_none() {
+        return Ok(None);
+    }
+    let group = merge.group();
+    let row = if merge.block().holds_valid_rows() {
+        // SAFETY: the value is that of an entry of this block, all of which have passed `RowRef::from_bytes`.
+        unsafe { RowRef::from_bytes_unchecked(group.value) }
+    } else {
+        as_row(group.value)?
+    };
+    Ok(Some((row, group.count())))
 }
 
 /// The rows at one time, with numbers by which several threads divide them.
