@@ -1,48 +1,57 @@
 //! Evaluates the block of one step on one thread.
 //!
 //! Most steps get only a few rows, so a block is interpreted at first. It is compiled once it has had enough rows
-//! to pay for that.
+//! to pay for that. A compiled block gives up on errors and on rare values, and the interpreter takes those rows.
 
 use super::expressions::as_call;
 use plan::mfp::{Mfp, MfpPlan, MfpScratch};
 use plan::scalar::eval::EvalCtx;
 use repr::{Datum, RowPacker, RowRef, SqlError};
-use row_mfp::RowMfp;
+use row_mfp::{RowMfp, View};
 use std::collections::BTreeSet;
 
 /// Compiling a block takes about as long as interpreting it for this many rows. Debug builds compile early, so that
 /// tests with small tables meet both tiers.
-pub(super) const INTERPRETED_ROWS: u32 = if cfg!(debug_assertions) { 2 } else { 128 };
+pub(super) const INTERPRETED_ROWS: u64 = if cfg!(debug_assertions) { 2 } else { 128 };
 /// The interpreter hashes lists of `= ANY` that have this many elements, and a compiled block does not.
 const HASHED_ELEMENTS_MIN: usize = 8;
 
+/// A compiled block is dropped when it has given up on more than one in this many rows.
+const GIVEN_UP_PART: u64 = 4;
+
 #[derive(Default)]
 pub(super) struct Evaluator {
-    rows: u32,
+    rows: u64,
+    given_up_rows: u64,
     compiled: Option<Box<RowMfp>>,
     scratch: MfpScratch,
 }
 
-/// The way in which a block is evaluated for the next row.
-pub(super) enum Tier<'e> {
-    Compiled(&'e mut RowMfp),
-    Interpreted(&'e mut MfpScratch),
-}
-
 impl Evaluator {
-    /// Counts a row. `compile` is called once at most.
+    /// Shows the output for a row, unless the row is dropped. `None` if the caller must interpret the block for it.
+    /// `compile` is called once at most.
     #[inline(always)]
-    pub fn tier(&mut self, compile: impl FnOnce() -> Option<RowMfp>) -> Tier<'_> {
-        if self.rows <= INTERPRETED_ROWS {
-            self.rows += 1;
-            if self.rows > INTERPRETED_ROWS {
-                self.compiled = compile().map(Box::new);
-            }
+    pub fn try_view<R>(
+        &mut self,
+        compile: impl FnOnce() -> Option<RowMfp>,
+        parts: &[RowRef<'_>],
+        show: impl FnOnce(View<'_, '_>) -> R,
+    ) -> Option<Option<R>> {
+        if self.rows == INTERPRETED_ROWS {
+            self.compiled = compile().map(Box::new);
         }
-        match &mut self.compiled {
-            Some(compiled) => Tier::Compiled(compiled),
-            None => Tier::Interpreted(&mut self.scratch),
+        self.rows += 1;
+        let shown = self.compiled.as_mut()?.try_view(parts, show);
+        if shown.is_none() {
+            self.given_up_rows += 1;
+            (self.compiled).take_if(|_| self.given_up_rows * GIVEN_UP_PART > self.rows);
         }
+        shown
+    }
+
+    /// For the interpreter.
+    pub fn scratch(&mut self) -> &mut MfpScratch {
+        &mut self.scratch
     }
 
     /// Appends the output for the columns of one or two parts, unless the row is dropped. Returns whether it is kept.
@@ -55,15 +64,16 @@ impl Evaluator {
         parts: &[RowRef<'_>],
         out: &mut RowPacker,
     ) -> Result<bool, SqlError> {
-        match (self.tier(|| compile(block.mfp(), ctx, parts)), parts) {
-            (Tier::Compiled(compiled), _) => {
-                let packed = compiled.view(parts, |row| row.pack(0..row.arity(), out))?;
-                Ok(packed.is_some())
+        let compile = || compile(block.mfp(), ctx, parts);
+        match (
+            self.try_view(compile, parts, |row| row.pack(0..row.arity(), out)),
+            parts,
+        ) {
+            (Some(packed), _) => Ok(packed.is_some()),
+            (None, [left, right]) => {
+                block.evaluate_pair_into([*left, *right], &mut self.scratch, out)
             }
-            (Tier::Interpreted(scratch), [left, right]) => {
-                block.evaluate_pair_into([*left, *right], scratch, out)
-            }
-            (Tier::Interpreted(scratch), _) => block.evaluate_into(parts[0], scratch, out),
+            (None, _) => block.evaluate_into(parts[0], &mut self.scratch, out),
         }
     }
 }
@@ -90,7 +100,7 @@ pub(super) fn may_compile(block: &Mfp, ctx: &EvalCtx) -> bool {
             }
         });
     }
-    // The session answers such calls by their order, and may ask for a row to be skipped.
+    // A call that the session answers fails until it has its answer, and must not be made twice for a row.
     let asks_session = ctx.sequences.is_some() || ctx.call_results.is_some();
     !has_long_list && !asks_session
 }

@@ -21,7 +21,7 @@
 mod overflow;
 
 use super::access::Stored;
-use super::evaluator::{Evaluator, Tier, may_compile};
+use super::evaluator::{Evaluator, may_compile};
 use super::expressions::{canonical, has_padding, is_exact};
 use super::first::{FirstRows, Term};
 use super::keyed::KeyTable;
@@ -279,20 +279,24 @@ impl<'q> Query<'q> {
                 (row.arity() == block.input_arity && may_compile(block, ctx))
                     .then(|| RowMfp::with_values(block, arguments).with_ctx(ctx.clone()))
             };
-            let added = match evaluator.tier(compile) {
-                Tier::Compiled(block) => {
-                    block.view(&[row], |row| grouping.take(&row, diff, groups, &sorter))
-                }
-                Tier::Interpreted(scratch) => block.with_values(row, scratch, |row| {
-                    grouping.take(&row, diff, groups, &sorter)
-                }),
-            };
+            let added = evaluator.try_view(compile, &[row], |row| {
+                grouping.take(&row, diff, groups, &sorter)
+            });
+            let added = added.map_or_else(
+                || {
+                    block.with_values(row, evaluator.scratch(), |row| {
+                        grouping.take(&row, diff, groups, &sorter)
+                    })
+                },
+                Ok,
+            );
             added?.unwrap_or(Ok(()))
         };
         let consumer = Consumer {
             begin: &begin,
             take: &take,
             block: Some(block.mfp()),
+            keeps_order: false,
         };
         let mut groups = self
             .share(&input, consumer)?

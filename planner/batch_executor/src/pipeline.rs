@@ -403,6 +403,7 @@ impl Query<'_> {
             begin: &begin,
             take: &|gathered, row, diff| gathered.push(row, diff),
             block: None,
+            keeps_order: true,
         };
         let gathered = self.share(pipeline, consumer)?;
         Spool::concat(memory, gathered)

@@ -1,7 +1,7 @@
 //! Drops rows of a long scan before they enter its pipeline, 64 at a time.
 //!
-//! The simple comparisons of the first block are evaluated by column, which takes a fraction of the time for each
-//! row. The rows that are left go through the whole block as usual, in their order. A block drops a row for which any
+//! The simple comparisons of the first MFP are evaluated by column, which takes a fraction of the time for each
+//! row. The rows that are left go through the whole MFP as usual, in their order. An MFP drops a row for which any
 //! predicate is not true, whatever the others would raise, so this changes no result and no error.
 //!
 //! ```text
@@ -22,9 +22,11 @@ use row_mfp::{Block, Pushed, RowMask, RowMfp};
 const PASSING_ROWS_MAX: u32 = 28;
 /// The rows that bypass the prefilter after such a block.
 const PAUSED_ROWS: u64 = 2048;
+/// The same after a row that no block can take. The rows before it have been copied in vain.
+const PAUSED_ROWS_AFTER_LONG_ROW: u64 = 256;
 
 pub(super) struct Prefilter<'r> {
-    /// The first block of the pipeline, until the prefilter has been compiled.
+    /// The first MFP of the pipeline, until the prefilter has been compiled.
     uncompiled: Option<(&'r Mfp, &'r EvalCtx)>,
     compiled: Option<Box<(RowMfp, Block)>>,
     /// The number of rows that are still to bypass it.
@@ -32,11 +34,11 @@ pub(super) struct Prefilter<'r> {
 }
 
 impl<'r> Prefilter<'r> {
-    pub fn new(block: Option<&'r Mfp>, ctx: &'r EvalCtx) -> Prefilter<'r> {
+    pub fn new(mfp: Option<&'r Mfp>, ctx: &'r EvalCtx) -> Prefilter<'r> {
         Prefilter {
-            uncompiled: block.map(|block| (block, ctx)),
+            uncompiled: mfp.map(|mfp| (mfp, ctx)),
             compiled: None,
-            bypassing_rows: 2 * u64::from(INTERPRETED_ROWS),
+            bypassing_rows: 2 * INTERPRETED_ROWS,
         }
     }
 
@@ -56,10 +58,13 @@ impl<'r> Prefilter<'r> {
         match pushed {
             Some(Pushed::HasRoom) => Ok(Next::More),
             Some(Pushed::Full) => self.filter_block(&mut next),
-            Some(Pushed::TooLarge) => match self.flush(&mut next)? {
-                Next::More => next(row, diff),
-                Next::Enough => Ok(Next::Enough),
-            },
+            Some(Pushed::TooLarge) => {
+                self.bypassing_rows = PAUSED_ROWS_AFTER_LONG_ROW;
+                match self.flush(&mut next)? {
+                    Next::More => next(row, diff),
+                    Next::Enough => Ok(Next::Enough),
+                }
+            }
             None => {
                 self.compile();
                 next(row, diff)
@@ -74,14 +79,14 @@ impl<'r> Prefilter<'r> {
 
     #[cold]
     fn compile(&mut self) {
-        self.compiled = self.uncompiled.take().and_then(|(block, ctx)| {
+        self.compiled = self.uncompiled.take().and_then(|(mfp, ctx)| {
             let filter = |predicates| {
-                Mfp::identity(block.input_arity)
+                Mfp::identity(mfp.input_arity)
                     .filter(predicates)
                     .project([])
             };
-            let compile = |filter: &Mfp| RowMfp::new(filter, &[block.input_arity]);
-            let mut simple = conditions(block);
+            let compile = |filter: &Mfp| RowMfp::new(filter, &[mfp.input_arity]);
+            let mut simple = conditions(mfp);
             simple.retain(|predicate| compile(&filter(vec![predicate.clone()])).suits_blocks());
             let filter = filter(simple);
             let compiled =

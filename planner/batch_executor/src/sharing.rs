@@ -29,6 +29,8 @@ pub(super) struct Consumer<'c, S> {
     pub take: &'c (dyn Fn(&mut S, RowRef<'_>, Diff) -> Result<(), SqlError> + Sync),
     /// The block that `take` evaluates first, if any.
     pub block: Option<&'c Mfp>,
+    /// Whether a single state would pass on the rows in their order.
+    pub keeps_order: bool,
 }
 
 /// A consumer with the states that no thread is using.
@@ -66,13 +68,17 @@ impl Query<'_> {
         };
         let parts = match &pipeline.source {
             Source::Several(inputs) => {
-                return (inputs.iter()).try_for_each(|of| self.share_input(of, &steps, consumer));
+                return inputs.iter().try_for_each(|input| {
+                    // A short input ends before its first check.
+                    self.runner.spend(0)?;
+                    self.share_input(input, &steps, consumer)
+                });
             }
             Source::Relation(_) => relation.as_deref(),
-            // Those of a VALUES list or a series keep their order, unless a join or groups disturb it anyway.
+            // Gathered rows may be those of a VALUES list or a series, whose order only a join may disturb.
             Source::Rows(rows) => {
                 let joins = steps.iter().any(|of| of.iter().any(Step::is_join));
-                (joins || consumer.consumer.block.is_some()).then_some(&**rows as &dyn Parts)
+                (joins || !consumer.consumer.keeps_order).then_some(&**rows as &dyn Parts)
             }
             Source::Index { .. } | Source::Run(_) | Source::GraceJoin(_) | Source::Recursive(_) => {
                 None
@@ -149,7 +155,9 @@ impl<S> SharedConsumer<'_, S> {
         steps: &[&[Step<'_>]],
         source: &mut dyn FnMut(RowSink<'_>) -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
-        let Consumer { begin, take, block } = &self.consumer;
+        let Consumer {
+            begin, take, block, ..
+        } = &self.consumer;
         let idle = lock(&self.idle).pop();
         let mut state = idle.unwrap_or_else(begin);
         // A profile enters the outer operators first, and leaves them last.

@@ -12,13 +12,14 @@ use super::restriction::Restriction;
 use super::sharing::Consumer;
 use super::spill::sort::{SortOrder, Sorter};
 use super::spill::spool::Spool;
+use super::work::optional_result;
 use super::{AccessPlanner, Next, Query};
 use plan::finishing::sorted;
+use plan::memory::limit_exceeded;
 use plan::mfp::Mfp;
 use plan::mir::{ColumnOrder, Mir};
 use plan::scalar::ScalarExpr;
 use repr::{ColumnType, Datum, Diff, Row, RowArena, RowPacker, RowRef, SqlError, SqlState};
-use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Fewer rows than these are not worth looking which of them are the first.
 const UNSORTED_ROWS_MIN: usize = 1024;
@@ -150,7 +151,7 @@ impl<'q> Query<'q> {
     }
 
     /// A superset of the first rows of a consolidated pipeline, found by all threads. `None` if that is not worth it,
-    /// or if they do not fit in memory.
+    /// or after an error, such as that they do not fit in memory.
     pub fn candidates(
         &self,
         input: &Pipeline<'_>,
@@ -160,12 +161,14 @@ impl<'q> Query<'q> {
         let Source::Relation(id) = input.source else {
             return Ok(None);
         };
-        if wanted.saturating_mul(CANDIDATES_PART) > self.env.relations.size(id)?
+        // A profile reports the rows of the plan, and sequences give their numbers in the order of the rows.
+        if self.profile.is_some()
             || self.env.ctx.sequences.is_some()
+            || wanted.saturating_mul(CANDIDATES_PART) > self.env.relations.size(id)?
         {
             return Ok(None);
         }
-        let (memory, is_full) = (&self.memory, AtomicBool::new(false));
+        let memory = &self.memory;
         let begin = || {
             let (wanted, limit) = (Some(wanted), None);
             let rows = vec![];
@@ -181,8 +184,9 @@ impl<'q> Query<'q> {
         let take = |(group, held): &mut (Group, Reservation), row: RowRef<'_>, diff| {
             group.add(row, checked_multiplicity(diff)?, order_key, held)?;
             if held.is_full() {
-                is_full.store(true, Ordering::Relaxed);
-                return Err(SqlError::internal("the candidates do not fit in memory"));
+                return Err(limit_exceeded(
+                    "The first rows do not fit in memory.".to_owned(),
+                ));
             }
             Ok(())
         };
@@ -190,10 +194,10 @@ impl<'q> Query<'q> {
             begin: &begin,
             take: &take,
             block: None,
+            keeps_order: false,
         };
-        let groups = match self.share(input, consumer) {
-            Err(_) if is_full.load(Ordering::Relaxed) => return Ok(None),
-            groups => groups?,
+        let Some(groups) = optional_result(self.share(input, consumer))? else {
+            return Ok(None);
         };
         let mut rows = Spool::new(&self.memory);
         for (group, _held) in groups {

@@ -321,6 +321,20 @@ impl RowMfp {
         Ok(shown)
     }
 
+    /// As [`RowMfp::view`], but `None` if a step gives up: at an error, or at a rare value such as NaN. The caller
+    /// must evaluate that row in another way.
+    #[inline]
+    pub fn try_view<R>(
+        &mut self,
+        parts: &[RowRef<'_>],
+        show: impl FnOnce(View<'_, '_>) -> R,
+    ) -> Option<Option<R>> {
+        assert!(self.temporal.is_empty(), "temporal filters need whole rows");
+        let mut shown = None;
+        (self.run_program(parts, 0, |row, _| shown = Some(show(row)))).ok()?;
+        Some(shown)
+    }
+
     #[inline(always)]
     fn run(
         &mut self,
@@ -328,6 +342,20 @@ impl RowMfp {
         time: Timestamp,
         show: impl FnOnce(View<'_, '_>, Presence),
     ) -> Result<(), SqlError> {
+        match self.run_program(parts, time, show) {
+            Ok(()) => Ok(()),
+            Err(show) => self.run_reference(parts, time, show),
+        }
+    }
+
+    /// Returns `show` if a step gives up.
+    #[inline(always)]
+    fn run_program<F: FnOnce(View<'_, '_>, Presence)>(
+        &mut self,
+        parts: &[RowRef<'_>],
+        time: Timestamp,
+        show: F,
+    ) -> Result<(), F> {
         // SAFETY: `load` writes all slices and the slots of the columns, or panics. Each step that runs
         // writes its slot, and reads only earlier ones or the result of a branch that it has just run.
         // Bounds and output are read after all steps, and never from the slots of a branch. Nothing
@@ -350,7 +378,7 @@ impl RowMfp {
         };
         let Some(presence) = result else {
             self.arena.clear();
-            return self.run_reference(parts, time, show);
+            return Err(show);
         };
         if let Some(presence) = presence {
             show(

@@ -102,11 +102,13 @@ impl Block {
         (0..self.len()).map(|index| self.entry(index))
     }
 
-    /// Whether the value of each entry is a valid row. A cached block is checked only once for all its readers.
+    /// True only if the value of each entry is a valid row. A block from a part is checked once for all its readers.
+    /// Any other block may be too large for that, and is not checked.
     #[inline]
     pub fn holds_valid_rows(&self) -> bool {
         let is_row = |entry: Entry<'_>| RowRef::from_bytes(entry.value).is_ok();
-        *(self.holds_valid_rows).get_or_init(|| self.entries().all(is_row))
+        self.directory.is_some()
+            && *(self.holds_valid_rows).get_or_init(|| self.entries().all(is_row))
     }
 
     #[inline]

@@ -235,3 +235,24 @@ fn a_value_of_a_large_key_is_found_without_a_scan() {
         assert!(files.reads() - reads < 60);
     }
 }
+
+/// Crate `table_engine` reads the values of such a block without checking them.
+#[test]
+fn a_block_holds_valid_rows_only_if_each_value_is_one() {
+    let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
+    let valid = repr::Row::pack([repr::Datum::String("text")])
+        .as_bytes()
+        .to_vec();
+    let truncated = valid[..3].to_vec();
+    for (last, is_valid) in [(&valid, true), (&truncated, false)] {
+        let updates =
+            [(1, &valid), (2, last)].map(|(key, value)| ((vec![key], value.clone(), 0), 1));
+        let mut merge = Merge::new(&store, &[sorted(&store, &updates)], &[], Scan::all());
+        let mut answers = vec![];
+        while merge.next_group().unwrap().is_some() {
+            answers.push(merge.block().holds_valid_rows());
+        }
+        assert_eq!(answers, [is_valid; 2]);
+    }
+    assert!(!Block::default().holds_valid_rows());
+}

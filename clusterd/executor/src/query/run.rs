@@ -222,9 +222,11 @@ impl QueryRun<'_> {
                 },
                 check: &check,
             },
-            threads: match attempt
-                .subject()
-                .is_some_and(|of| of.is_limited_to_one_core())
+            // A task of the runtime must not wait for other threads.
+            threads: match is_inline
+                || attempt
+                    .subject()
+                    .is_some_and(|of| of.is_limited_to_one_core())
             {
                 true => &batch_executor::Alone,
                 false => attempt.adapter.helpers(),

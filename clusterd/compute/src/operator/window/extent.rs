@@ -86,6 +86,11 @@ impl Extent {
         self.before.rows != UNLIMITED && self.after.rows != UNLIMITED
     }
 
+    /// Whether a frame has a RANGE offset.
+    pub fn has_reaches(&self) -> bool {
+        !self.reaches.is_empty()
+    }
+
     /// Whether a function reads the peers of a row.
     pub fn has_peers(&self) -> bool {
         self.has_peers

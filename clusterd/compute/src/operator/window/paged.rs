@@ -28,7 +28,7 @@ mod tests;
 use super::extent::Extent;
 use super::order::Ordered;
 use super::partition::Partition;
-use super::{Shape, Windows, spec, totals};
+use super::{Shape, Strategy, Windows, spec, totals};
 use crate::data::ordered::OrderKey;
 use crate::data::types::{T, WideDiff};
 use crate::operator::groups::{GroupLogic, StoredRows};
@@ -172,6 +172,20 @@ impl PagedWindows {
         Ok(())
     }
 
+    /// Whether an emitted partition has nothing at which a sweep would give up.
+    fn is_regular(&self, partition: &Partition) -> bool {
+        match self.windows.shape.strategy {
+            // Offsets beyond the limit have not been compared.
+            Strategy::Head(_) => {
+                partition.error.is_none()
+                    && partition.is_ordinary()
+                    && !self.paged_shape.extent.has_reaches()
+            }
+            // Changes are tracked only while there is no error, and RANGE offsets are monotonic.
+            Strategy::Slices(_) | Strategy::Totals | Strategy::All => partition.changed.is_some(),
+        }
+    }
+
     fn work<'a>(
         &'a mut self,
         rows: &'a dyn StoredRows,
@@ -300,10 +314,9 @@ impl GroupLogic for PagedWindows {
             return true;
         };
         let is_done = self.windows.emit_part(key, partition, time, out, steps);
-        // Changes are tracked only while there is no error, and RANGE offsets are monotonic.
         if is_done
             && let State::Pinned(partition) = state
-            && partition.changed.is_some()
+            && self.is_regular(partition)
         {
             *state = State::InMemory(std::mem::take(partition));
         }

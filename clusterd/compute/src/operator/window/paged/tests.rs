@@ -226,7 +226,7 @@ fn a_bad_count_is_an_error_until_it_is_gone() {
             driver.commit(vec![(at(-1), -1), (at(150), -diff)], 128);
             assert!(driver.agrees_with(from_scratch(&plan, &rows)));
             driver.commit(vec![(at(-1), 1)], 128);
-            assert!(driver.is_paged() || limit.is_some());
+            assert!(driver.is_paged());
         }
     }
 }
