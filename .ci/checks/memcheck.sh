@@ -8,7 +8,7 @@ check_memcheck() {
   make_scratch
   readme_tests --no-run --message-format json >"${scratch:?}/artifacts.json" &&
     under_valgrind clusterd/compute src/lib.rs data:: &&
-    under_valgrind clusterd/compute src/lib.rs operator::row_mfp:: &&
+    under_valgrind planner/row_mfp src/lib.rs tests:: &&
     under_valgrind clusterd/compute src/lib.rs trace:: &&
     under_valgrind planner/repr tests/rows.rs ''
 }
