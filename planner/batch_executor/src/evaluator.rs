@@ -3,18 +3,15 @@
 //! Most steps get only a few rows, so a block is interpreted at first. It is compiled once it has had enough rows
 //! to pay for that. A compiled block gives up on errors and on rare values, and the interpreter takes those rows.
 
-use super::expressions::as_call;
-use plan::mfp::{Mfp, MfpPlan, MfpScratch};
+use plan::mfp::{Mfp, MfpPlan, MfpScratch, is_hashed_list_test};
 use plan::scalar::eval::EvalCtx;
-use repr::{Datum, RowPacker, RowRef, SqlError};
+use repr::{RowPacker, RowRef, SqlError};
 use row_mfp::{RowMfp, View};
 use std::collections::BTreeSet;
 
 /// Compiling a block takes about as long as interpreting it for this many rows. Debug builds compile early, so that
 /// tests with small tables meet both tiers.
 pub(super) const INTERPRETED_ROWS: u64 = if cfg!(debug_assertions) { 2 } else { 128 };
-/// The interpreter hashes lists of `= ANY` that have this many elements, and a compiled block does not.
-const HASHED_ELEMENTS_MIN: usize = 8;
 
 /// A compiled block is dropped when it has given up on more than one in this many rows.
 const GIVEN_UP_PART: u64 = 4;
@@ -92,13 +89,8 @@ pub(super) fn may_compile(block: &Mfp, ctx: &EvalCtx) -> bool {
     let mut has_long_list = false;
     let predicates = block.predicates.iter().map(|(_, predicate)| predicate);
     for expression in block.expressions.iter().chain(predicates) {
-        expression.visit(&mut |e| {
-            if let Some(("any_eq" | "all_ne", [_, list])) = as_call(e)
-                && let Some(Datum::Array(list)) = list.as_literal()
-            {
-                has_long_list |= list.iter().nth(HASHED_ELEMENTS_MIN - 1).is_some();
-            }
-        });
+        // A compiled block would compare each element.
+        expression.visit(&mut |e| has_long_list |= is_hashed_list_test(e));
     }
     // A call that the session answers fails until it has its answer, and must not be made twice for a row.
     let asks_session = ctx.sequences.is_some() || ctx.call_results.is_some();

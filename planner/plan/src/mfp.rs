@@ -9,7 +9,7 @@ mod optimize;
 mod run;
 mod temporal;
 
-pub use run::{MfpPlan, MfpScratch, Values};
+pub use run::{MfpPlan, MfpScratch, Values, is_hashed_list_test};
 
 use crate::guard::guarded;
 use crate::scalar::ScalarExpr;

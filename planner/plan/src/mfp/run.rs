@@ -13,6 +13,7 @@ use crate::guard::guarded;
 use crate::scalar::ScalarExpr;
 use crate::scalar::eval::EvalCtx;
 use members::ListTest;
+pub use members::is_hashed_list_test;
 use repr::{Datum, DatumIter, Row, RowArena, RowPacker, RowRef, SqlError, decode_columns};
 use smallvec::SmallVec;
 

@@ -52,6 +52,11 @@ impl ListTest {
     }
 }
 
+/// Whether this call tests a list that is hashed.
+pub fn is_hashed_list_test(call: &ScalarExpr) -> bool {
+    parts(call).is_some()
+}
+
 /// The value, the list, and whether the value must not be in it.
 fn parts(call: &ScalarExpr) -> Option<(&ScalarExpr, ArrayRef<'_>, bool)> {
     let ScalarExpr::Call { func, args, .. } = call else {
