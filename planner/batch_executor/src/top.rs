@@ -1,7 +1,8 @@
 //! The first rows of an order, of each group or of all.
 //!
-//! Each group keeps its candidates in memory. If they do not fit, all rows are sorted on disk by
-//! group and order instead, and cut while they are merged.
+//! Each group keeps its candidates in memory, and now and then cuts them to the first ones. From then on, a row that
+//! sorts after the last of those is not kept. If the candidates do not fit, all rows are sorted on disk by group and
+//! order instead, and cut while they are merged.
 
 use super::expressions::{is_constant, is_exact};
 use super::first::{FirstRows, Term};
@@ -12,7 +13,6 @@ use super::restriction::Restriction;
 use super::sharing::Consumer;
 use super::spill::sort::{SortOrder, Sorter};
 use super::spill::spool::Spool;
-use super::work::optional_result;
 use super::{AccessPlanner, Next, Query};
 use plan::finishing::sorted;
 use plan::memory::limit_exceeded;
@@ -28,9 +28,10 @@ const UNSORTED_ROWS_MIN: usize = 1024;
 const CANDIDATES_PART: u64 = 16;
 
 /// The rows of one group so far.
-#[derive(Default)]
 struct Group {
     rows: Vec<(Row, Diff)>,
+    /// The number of leading rows that the last cut has left, in order.
+    cut_rows: usize,
     /// How many of them the answer can have; `None`: all.
     wanted: Option<u64>,
     limit: Option<u64>,
@@ -113,11 +114,7 @@ impl<'q> Query<'q> {
             if is_new {
                 held.grow(packer.byte_len() + KeyTable::ROW_BYTES + size_of::<Group>())?;
                 let limit = self.planner.limit_of(packer.as_row_ref(), limit)?;
-                groups.push(Group {
-                    rows: Vec::with_capacity(1),
-                    wanted: limit.map(|limit| limit.saturating_add(offset)),
-                    limit,
-                });
+                groups.push(Group::new(offset, limit));
             }
             groups[at].add(row, diff, order_key, &mut held)?;
             if held.is_full() {
@@ -139,6 +136,7 @@ impl<'q> Query<'q> {
             rows,
             wanted,
             limit,
+            cut_rows: _,
         } in groups
         {
             let mut cut = OffsetLimit::new(offset, limit);
@@ -151,7 +149,7 @@ impl<'q> Query<'q> {
     }
 
     /// A superset of the first rows of a consolidated pipeline, found by all threads. `None` if that is not worth it,
-    /// or after an error, such as that they do not fit in memory.
+    /// or if they do not fit in memory.
     pub fn candidates(
         &self,
         input: &Pipeline<'_>,
@@ -169,18 +167,7 @@ impl<'q> Query<'q> {
             return Ok(None);
         }
         let memory = &self.memory;
-        let begin = || {
-            let (wanted, limit) = (Some(wanted), None);
-            let rows = vec![];
-            (
-                Group {
-                    rows,
-                    wanted,
-                    limit,
-                },
-                memory.held(),
-            )
-        };
+        let begin = || (Group::new(0, Some(wanted)), memory.held());
         let take = |(group, held): &mut (Group, Reservation), row: RowRef<'_>, diff| {
             group.add(row, checked_multiplicity(diff)?, order_key, held)?;
             if held.is_full() {
@@ -196,8 +183,9 @@ impl<'q> Query<'q> {
             block: None,
             keeps_order: false,
         };
-        let Some(groups) = optional_result(self.share(input, consumer))? else {
-            return Ok(None);
+        let groups = match self.share(input, consumer) {
+            Err(error) if error.sqlstate == SqlState::OUT_OF_MEMORY => return Ok(None),
+            groups => groups?,
         };
         let mut rows = Spool::new(&self.memory);
         for (group, _held) in groups {
@@ -318,6 +306,15 @@ fn checked_multiplicity(diff: Diff) -> Result<Diff, SqlError> {
 }
 
 impl Group {
+    fn new(offset: u64, limit: Option<u64>) -> Group {
+        Group {
+            rows: Vec::with_capacity(1),
+            cut_rows: 0,
+            wanted: limit.map(|limit| limit.saturating_add(offset)),
+            limit,
+        }
+    }
+
     fn add(
         &mut self,
         row: RowRef<'_>,
@@ -325,11 +322,16 @@ impl Group {
         order_key: &[ColumnOrder],
         held: &mut Reservation,
     ) -> Result<(), SqlError> {
+        if let Some((last, _)) = self.rows[..self.cut_rows].last()
+            && sorts_after(row, last.as_ref(), order_key)
+        {
+            return Ok(());
+        }
         let wanted = self.wanted.map(usize::try_from);
         if let Some(Ok(wanted)) = wanted
             && self.rows.len() >= UNSORTED_ROWS_MIN.max(wanted.saturating_mul(2))
         {
-            self.keep_first(wanted, order_key, held);
+            self.cut(wanted, order_key, held);
         }
         let row = row.to_row();
         held.grow(size_of::<(Row, Diff)>() + row.heap_bytes())?;
@@ -338,18 +340,20 @@ impl Group {
     }
 
     /// Drops the rows that so many others precede.
-    fn keep_first(&mut self, wanted: usize, order_key: &[ColumnOrder], held: &mut Reservation) {
-        let mut kept = vec![false; self.rows.len()];
-        for at in sorted(&self.rows, order_key, Some(wanted as u64)) {
-            kept[at] = true;
+    fn cut(&mut self, wanted: usize, order_key: &[ColumnOrder], held: &mut Reservation) {
+        let first = sorted(&self.rows, order_key, Some(wanted as u64));
+        let mut all = Vec::from_iter(self.rows.drain(..).map(Some));
+        (self.rows).extend(first.into_iter().filter_map(|at| all[at].take()));
+        self.cut_rows = self.rows.len();
+        for (row, _) in all.into_iter().flatten() {
+            held.give_back(size_of::<(Row, Diff)>() + row.heap_bytes());
         }
-        let mut kept = kept.into_iter();
-        self.rows.retain(|(row, _)| {
-            let is_kept = kept.next() == Some(true);
-            if !is_kept {
-                held.give_back(size_of::<(Row, Diff)>() + row.heap_bytes());
-            }
-            is_kept
-        });
     }
+}
+
+/// In the order of [`sorted`]. Most rows are decided by their first term.
+fn sorts_after(row: RowRef<'_>, other: RowRef<'_>, order_key: &[ColumnOrder]) -> bool {
+    let compare = |by: &ColumnOrder| by.compare(row.column(by.column), other.column(by.column));
+    let order = order_key.iter().map(compare).find(|order| order.is_ne());
+    order.unwrap_or_else(|| row.cmp(&other)).is_gt()
 }
