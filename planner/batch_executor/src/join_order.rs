@@ -50,12 +50,32 @@ pub(super) struct Side {
     pub indexes: Vec<Vec<usize>>,
     /// The inputs with whose rows it can be probed, each with the rows that one probe reads.
     pub probes: Vec<(usize, f64)>,
+    pub counted: Vec<CountedTie>,
+}
+
+/// An equality with another input whose selectivity has been counted. It replaces the estimate from the numbers of
+/// values.
+#[derive(Clone, Copy)]
+pub(super) struct CountedTie {
+    pub other: usize,
+    pub class: usize,
+    /// The share of all pairs of rows that satisfy it.
+    pub selectivity: f64,
 }
 
 impl Side {
     fn values(&self, class: usize) -> Option<f64> {
         let found = self.classes.iter().find(|(c, _)| *c == class);
         found.map(|(_, values)| *values)
+    }
+
+    /// The only class that ties the two inputs, if an index finds several rows of this one by it.
+    pub fn foreign_key_to(&self, other: &Side) -> Option<usize> {
+        let classes = self.classes.iter().map(|(class, _)| *class);
+        let mut ties = classes.filter(|class| other.values(*class).is_some());
+        let class = ties.next().filter(|_| ties.next().is_none())?;
+        let is_indexed = (self.indexes.iter()).any(|index| index.first() == Some(&class));
+        (is_indexed && !self.unique.contains(&class)).then_some(class)
     }
 }
 
@@ -189,18 +209,25 @@ fn step(
     left: &BTreeSet<usize>,
     domain: &dyn Fn(usize) -> f64,
 ) -> Step {
-    let (mut here, mut there) = (1.0, 1.0);
+    let counted = |class: usize| {
+        let joined = side.counted.iter().filter(|tie| !left.contains(&tie.other));
+        let of_class = joined.filter(|tie| tie.class == class);
+        of_class.map(|tie| tie.selectivity).reduce(f64::min)
+    };
+    let (mut here, mut there, mut selectivity) = (1.0, 1.0, 1.0);
     let mut ties = vec![];
     for (class, values) in known {
         if let Some(own) = side.values(*class) {
             ties.push(*class);
-            here *= own;
-            there *= values;
+            match counted(*class) {
+                Some(counted) => selectivity *= counted,
+                None => (here, there) = (here * own, there * values),
+            }
         }
     }
     let here = f64::min(here, side.rows).max(1.0);
     let there = f64::min(there, rows).max(1.0);
-    let joined = rows * side.rows / here.max(there);
+    let joined = rows * side.rows * selectivity / here.max(there);
     let size = 1.0 + side.rows.max(1.0).log10() / 8.0;
     let gathered = side.read_cost * SCAN + side.rows * GATHER + rows * PROBE * size;
     let mut best = Step {
@@ -231,7 +258,10 @@ fn step(
             .min(referred)
             .clamp(1.0, side.scanned.max(1.0));
         // What is found for a key, before the input's own filter.
-        let found = side.scanned / values;
+        let found = match (counted(by[0]), by.len()) {
+            (Some(selectivity), 1) => side.scanned * selectivity,
+            _ => side.scanned / values,
+        };
         let cost = rows * FIND * side.random_cost + rows * found * JUMP + joined * JOIN;
         if cost < best.cost {
             best.cost = cost;
@@ -272,6 +302,7 @@ mod tests {
             classes: classes.to_vec(),
             unique: vec![],
             probes: vec![],
+            counted: vec![],
             indexes: indexes.iter().map(|index| index.to_vec()).collect(),
         }
     }
@@ -339,6 +370,33 @@ mod tests {
         let lines = side(6e5, 6e5, &[(0, 2e4)], &[&[0]]);
         let found = order(&[&lines, &keys], None).order;
         assert!(matches!(found.then[..], [(0, AccessMethod::Find { .. })]));
+    }
+
+    /// The average kind would have 2,000 facts, and 10,000 tags.
+    #[test]
+    fn counted_partners_outweigh_the_average() {
+        let kind = |class| Side {
+            unique: vec![class],
+            ..side(1.0, 20.0, &[(class, 1.0)], &[])
+        };
+        let facts = side(400.0, 4e4, &[(0, 20.0), (2, 400.0)], &[&[0], &[2]]);
+        let tags = side(2e4, 2e4, &[(1, 2.0), (2, 2e4)], &[&[1], &[2]]);
+        let first = |counted: &[(usize, usize, f64)]| {
+            let mut sides = [kind(0), kind(1), facts.clone(), tags.clone()];
+            for &(class, input, selectivity) in counted {
+                for (own, other) in [(class, input), (input, class)] {
+                    sides[own].counted.push(CountedTie {
+                        other,
+                        class,
+                        selectivity,
+                    });
+                }
+            }
+            order(&sides.each_ref(), None).order.first
+        };
+        assert_eq!(first(&[]), 0);
+        assert_eq!(first(&[(1, 3, 0.001)]), 1, "a rare kind of tags");
+        assert_eq!(first(&[(0, 2, 0.75)]), 2, "a frequent kind of facts");
     }
 
     /// The samples of orders and lines show no customer and no order twice.

@@ -6,9 +6,9 @@ use super::expressions::{
     as_call, conditions, has_padding, is_not_null, over_input, peeled, permuted, widened,
 };
 use super::join::Classes;
-use super::join_order::{Order, Side, order};
+use super::join_order::{CountedTie, Order, Side, order};
 use super::pipeline::{Pipeline, RowBuffer, Source};
-use super::probe::Pairing;
+use super::probe::{Pairing, ProbePath};
 use super::profile::ScanOperators;
 use super::restriction::Restriction;
 use super::spill::spool::Materialized;
@@ -37,6 +37,8 @@ const SAMPLES: [(f64, usize); 2] = [(2_000.0, SAMPLED_ROWS), (100_000.0, 1024)];
 const ROWS_PER_VALUE: f64 = 4.0;
 /// For so many outer rows, the rows of a probe are counted.
 const COUNTED_PROBES: usize = 8;
+/// If the best order costs more than this, the partners of inputs with very few rows are counted.
+const COUNTED_PARTNERS_COST_MIN: f64 = 10_000.0;
 /// With [`PathChoice::Indexes`], a scan counts as so much more work than it is.
 const SCAN_PENALTY: f64 = 1e6;
 
@@ -161,6 +163,7 @@ impl<'q> Query<'q> {
             stored,
             classes: vec![],
             probes: vec![],
+            counted: vec![],
             random_cost: random_cost as f64,
             unique: (0..classes.members.len()).filter(is_unique).collect(),
             indexes: indexes
@@ -286,12 +289,7 @@ impl<'q> AccessPlanner<'q> {
             }
         }
         for (outer, inner) in related {
-            let From::Relation { stored, block, .. } = &inputs[inner].from else {
-                continue;
-            };
-            let columns = Vec::from_iter(inputs[outer].columns.clone());
-            let pairing = Pairing::new(*stored, block.clone(), classes, inner, &columns, filter);
-            let Some(path) = self.probe_path(&pairing, None)? else {
+            let Some(path) = self.probe_of(inputs, classes, (outer, inner), filter)? else {
                 continue;
             };
             let sample = match &inputs[outer].from {
@@ -347,7 +345,74 @@ impl<'q> AccessPlanner<'q> {
                 best = best_order(inputs);
             }
         }
+        // With a demand, the cost depends on the page, and pages must agree on the order.
+        if demand.is_none()
+            && best.cost > COUNTED_PARTNERS_COST_MIN
+            && self.count_partners(inputs, classes)?
+        {
+            best = best_order(inputs);
+        }
         Ok(best.order)
+    }
+
+    /// Corrects the estimates for skewed keys, and returns whether there was one to correct.
+    ///
+    /// A sample tells how many rows the average key has. But a filter often leaves only a few rows of a dimension,
+    /// whose keys are far more or less frequent. An index counts the partners of those rows.
+    fn count_partners(
+        &self,
+        inputs: &mut [Input<'q>],
+        classes: &Classes<'_>,
+    ) -> Result<bool, SqlError> {
+        let mut has_counted = false;
+        for outer in 0..inputs.len() {
+            let few = match &inputs[outer].from {
+                From::Rows(rows) if rows.row_count() <= COUNTED_PROBES => {
+                    rows.sample(COUNTED_PROBES)?
+                }
+                From::Rows(_) | From::Relation { .. } => continue,
+            };
+            for inner in 0..inputs.len() {
+                let Some(class) = inputs[inner].side.foreign_key_to(&inputs[outer].side) else {
+                    continue;
+                };
+                let Some(path) = self.probe_of(inputs, classes, (outer, inner), &[])? else {
+                    continue;
+                };
+                let counts = few
+                    .iter()
+                    .map(|row| path.count(&row.unpack(), self.env.ctx));
+                if let Some(rows) = counts.sum::<Result<Option<u64>, _>>()? {
+                    let pairs = few.len() as f64 * inputs[inner].side.scanned;
+                    let selectivity = (rows.max(1) as f64 / pairs).min(1.0);
+                    for (own, other) in [(inner, outer), (outer, inner)] {
+                        inputs[own].side.counted.push(CountedTie {
+                            other,
+                            class,
+                            selectivity,
+                        });
+                    }
+                    has_counted = true;
+                }
+            }
+        }
+        Ok(has_counted)
+    }
+
+    /// The path by which the rows of a stored input can be found for each row of another one.
+    fn probe_of(
+        &self,
+        inputs: &[Input<'q>],
+        classes: &Classes<'_>,
+        (outer, inner): (usize, usize),
+        filter: &[ScalarExpr],
+    ) -> Result<Option<ProbePath<'q>>, SqlError> {
+        let From::Relation { stored, block, .. } = &inputs[inner].from else {
+            return Ok(None);
+        };
+        let columns = Vec::from_iter(inputs[outer].columns.clone());
+        let pairing = Pairing::new(*stored, block.clone(), classes, inner, &columns, filter);
+        self.probe_path(&pairing, None)
     }
 
     /// Guesses the rows of an input and the values of its classes from a sample of this size.

@@ -216,6 +216,30 @@ fn a_misleading_estimate_costs_at_most_a_second_scan() {
     });
 }
 
+/// On average a kind has 2,000 facts and 6,667 tags. But the kinds of the query have 30,000 and 20.
+#[test]
+fn a_join_begins_with_the_key_that_has_few_partners() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table kinds (id int primary key, name text);
+             insert into kinds select g, 'k' || g from generate_series(1, 20) g;
+             create table facts (id int primary key, item int, kind int);
+             insert into facts select g, g, case when g > 10000 then 1 else 2 + g % 19 end
+               from generate_series(1, 40000) g;
+             create table tags (id int primary key, item int, kind int);
+             insert into tags select g, 2 * g, case when g % 1000 = 0 then 3 else 1 + g % 2 end
+               from generate_series(1, 20000) g;
+             create index on facts (kind); create index on facts (item);
+             create index on tags (kind); create index on tags (item)";
+        let sql = node.sql_after(setup).await;
+        let query = "select count(*) from kinds a, facts f, tags t, kinds b
+            where a.name = 'k1' and f.kind = a.id and f.item = t.item and t.kind = b.id and b.name = 'k3'";
+        assert_eq!(column(&sql, query).await, "15");
+        let (rows, plan) = rows_read(&sql, query).await;
+        assert!(rows < 200, "{plan}");
+    });
+}
+
 #[test]
 fn outer_joins_scan_a_filtered_table_once() {
     run(async {
