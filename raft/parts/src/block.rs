@@ -38,9 +38,14 @@ pub struct Entry<'a> {
 pub struct Block {
     bytes: Vec<u8>,
     slots: Vec<Slot>,
-    /// Only a block that was read from a part has one. The first search fills it.
-    directory: Option<OnceLock<KeyDirectory>>,
-    /// The answer of [`Block::holds_valid_rows`], once it has been asked for.
+    /// Only a block that was read from a part has these.
+    caches: Option<ReadCaches>,
+}
+
+/// Facts about a block that its first reader computes for all others.
+#[derive(Debug, Default)]
+struct ReadCaches {
+    directory: OnceLock<KeyDirectory>,
     holds_valid_rows: OnceLock<bool>,
 }
 
@@ -71,7 +76,7 @@ impl Block {
 
     pub fn heap_bytes(&self) -> usize {
         let directory = self
-            .directory
+            .caches
             .as_ref()
             .map_or(0, |_| self.len() * KeyDirectory::ENTRY_BYTES);
         self.bytes.len() + size_of_val(&*self.slots) + directory
@@ -107,13 +112,13 @@ impl Block {
     #[inline]
     pub fn holds_valid_rows(&self) -> bool {
         let is_row = |entry: Entry<'_>| RowRef::from_bytes(entry.value).is_ok();
-        self.directory.is_some()
-            && *(self.holds_valid_rows).get_or_init(|| self.entries().all(is_row))
+        let check = || self.entries().all(is_row);
+        (self.caches.as_ref()).is_some_and(|caches| *caches.holds_valid_rows.get_or_init(check))
     }
 
     #[inline]
     pub fn push(&mut self, entry: Entry<'_>) {
-        self.holds_valid_rows.take();
+        assert!(self.caches.is_none(), "a block of a part never changes");
         let key = self.bytes.len() as u32;
         self.bytes.extend_from_slice(entry.key);
         let value = self.bytes.len() as u32;
@@ -154,9 +159,9 @@ impl Block {
     /// The first entry whose key is not less than this one.
     pub(crate) fn seek(&self, key: &[u8]) -> usize {
         let directory = self
-            .directory
+            .caches
             .as_ref()
-            .map(|directory| directory.get_or_init(|| KeyDirectory::new(self)));
+            .map(|caches| caches.directory.get_or_init(|| KeyDirectory::new(self)));
         let among = directory.map_or(0..self.len(), |directory| directory.candidates(key));
         among.start
             + self.slots[among]
@@ -255,8 +260,7 @@ impl Block {
         (end == data && !slots.is_empty()).then_some(Block {
             bytes,
             slots,
-            directory: Some(OnceLock::new()),
-            holds_valid_rows: OnceLock::new(),
+            caches: Some(ReadCaches::default()),
         })
     }
 }

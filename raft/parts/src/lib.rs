@@ -36,7 +36,7 @@ pub use merge::{Group, Merge, Scan, consolidate};
 pub use part::{Checksum, Extent, Part, PartId, PartRef, Run, Stats, Sums};
 pub use postings_builder::PostingsBuilder;
 pub use read::{KeyRange, SearchPath, count, find, split_keys};
-pub use run_builder::RunBuilder;
+pub use run_builder::{RunBuilder, ValueSource};
 pub use store::{Caching, NewFile, Sizes, Store, damaged};
 pub use write::RunWriter;
 

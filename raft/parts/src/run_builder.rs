@@ -3,19 +3,28 @@
 //! Entries are buffered, sorted and written as runs. A buffer whose keys follow those of the one
 //! before continues its run, so sorted input is written once. At the end the runs are compacted.
 //!
+//! Values that are in memory anyway need not be copied: the buffer then has short references to them, which a
+//! [`ValueSource`] resolves. So it holds more entries, and fewer of them are written twice.
+//!
 //! Queries sort with `batch_executor` instead: they compare SQL values, not bytes, and need neither
 //! indexes nor filters in their temporary files.
 
-use std::mem::take;
 use std::sync::Arc;
 
-use crate::{Block, Compaction, Entry, Merge, Result, Run, RunWriter, Scan, Store};
+use crate::{Block, Compaction, Entry, Group, Result, Run, RunWriter, Store, consolidate};
 
 /// Each input of a merge takes about 100 KiB, or the size of its largest entry.
 const FAN_IN: usize = if cfg!(test) { 3 } else { 512 };
 
+/// Has the values of the entries that a [`RunBuilder`] gets with references in their place.
+pub trait ValueSource: Send + Sync {
+    fn value(&self, reference: &[u8]) -> &[u8];
+}
+
 pub struct RunBuilder {
     store: Arc<dyn Store>,
+    /// `None`: the entries have their values.
+    values: Option<Box<dyn ValueSource>>,
     buffer: Block,
     buffer_bytes: usize,
     entry_bytes_max: usize,
@@ -27,11 +36,24 @@ impl RunBuilder {
     pub fn new(store: &Arc<dyn Store>, buffer_bytes: usize) -> RunBuilder {
         RunBuilder {
             store: Arc::clone(store),
+            values: None,
             buffer: Block::default(),
             buffer_bytes,
             entry_bytes_max: 1,
             writer: RunWriter::new(store),
             runs: vec![],
+        }
+    }
+
+    /// A builder for entries whose values are references into the source.
+    pub fn of_references(
+        store: &Arc<dyn Store>,
+        buffer_bytes: usize,
+        values: Box<dyn ValueSource>,
+    ) -> RunBuilder {
+        RunBuilder {
+            values: Some(values),
+            ..RunBuilder::new(store, buffer_bytes)
         }
     }
 
@@ -45,9 +67,6 @@ impl RunBuilder {
         {
             self.spill()?;
         }
-        self.entry_bytes_max = self
-            .entry_bytes_max
-            .max(entry.key.len() + entry.value.len());
         self.buffer.push(entry);
         Ok(())
     }
@@ -62,14 +81,35 @@ impl RunBuilder {
         {
             self.runs.push(self.writer.finish()?);
         }
-        let buffer = Arc::new(take(&mut self.buffer));
-        let mut sorted = Merge::new(&self.store, &[], std::slice::from_ref(&buffer), Scan::all());
-        while let Some(group) = sorted.next_group()? {
-            self.writer.push(group)?;
-        }
-        drop(sorted);
-        self.buffer = Arc::into_inner(buffer).unwrap_or_default();
+        self.write_buffer()?;
         self.buffer.clear();
+        Ok(())
+    }
+
+    /// Writes the sorted buffer, consolidated. References are not in the order of their values, so all entries of a
+    /// key are then sorted again.
+    fn write_buffer(&mut self) -> Result<()> {
+        let values = self.values.as_deref();
+        let (mut entries, mut updates) = (self.buffer.entries().peekable(), vec![]);
+        while let Some(first) = entries.next() {
+            let is_tied = |next: &Entry<'_>| {
+                next.key == first.key && (values.is_some() || next.value == first.value)
+            };
+            let tied = std::iter::successors(Some(first), |_| entries.next_if(is_tied));
+            updates.extend(tied.map(|entry| {
+                let value = values.map_or(entry.value, |values| values.value(entry.value));
+                ((value, entry.time), entry.diff)
+            }));
+            consolidate(&mut updates);
+            for ((value, time), diff) in updates.drain(..) {
+                self.entry_bytes_max = self.entry_bytes_max.max(first.key.len() + value.len());
+                self.writer.push(Group {
+                    key: first.key,
+                    value,
+                    updates: &[(time, diff)],
+                })?;
+            }
+        }
         Ok(())
     }
 

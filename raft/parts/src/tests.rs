@@ -26,6 +26,31 @@ fn sorted(store: &Arc<dyn Store>, updates: &[Update]) -> Run {
     sorter.finish().unwrap()
 }
 
+/// The reference to a value is its position.
+struct ListedValues(Vec<Update>);
+
+impl ValueSource for ListedValues {
+    fn value(&self, reference: &[u8]) -> &[u8] {
+        let ((_, value, _), _) = &self.0[usize::from_le_bytes(reference.try_into().unwrap())];
+        value
+    }
+}
+
+fn sorted_by_reference(store: &Arc<dyn Store>, updates: &[Update], buffer_bytes: usize) -> Run {
+    let values = Box::new(ListedValues(updates.to_vec()));
+    let mut sorter = RunBuilder::of_references(store, buffer_bytes, values);
+    for (at, ((key, _, time), diff)) in updates.iter().enumerate() {
+        let entry = Entry {
+            key,
+            value: &at.to_le_bytes(),
+            time: *time,
+            diff: *diff,
+        };
+        sorter.push(entry).unwrap();
+    }
+    sorter.finish().unwrap()
+}
+
 fn read(store: &Arc<dyn Store>, runs: &[Run], scan: Scan) -> Result<Vec<Update>> {
     let (mut merge, mut all) = (Merge::new(store, runs, &[], scan), vec![]);
     while let Some(Group {
@@ -121,6 +146,17 @@ proptest! {
     }
 
     #[test]
+    fn references_give_the_run_of_their_values(
+        updates in vec(((key(), vec(0u8..2, 0..3), 0u64..3), -1i64..2), 0..400),
+        buffer_bytes in prop_oneof![Just(2000), Just(1 << 20)],
+    ) {
+        let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
+        let (run, expected) = (sorted_by_reference(&store, &updates, buffer_bytes), model(&updates, &Scan::all()));
+        assert_eq!(run.entries(), expected.len() as u64);
+        assert_eq!(read(&store, &[run], Scan::all()).unwrap(), expected);
+    }
+
+    #[test]
     fn postings_have_an_entry_for_each_key_of_a_value(
         mut values in vec(
             (vec(0u8..3, 0..4), btree_set(0u32..12, 0..6), 0u64..3, prop_oneof![Just(-1i64), Just(1)]),
@@ -159,6 +195,15 @@ fn ascending_keys_are_hardly_rewritten() {
         read(&store, &[merged], Scan::all()).unwrap(),
         ascending(0..2000)
     );
+}
+
+#[test]
+fn values_larger_than_the_buffer_are_written_once_by_reference() {
+    let memory = MemoryStore::default();
+    let store: Arc<dyn Store> = Arc::new(memory.clone());
+    let update = |key: u8| ((vec![key], vec![key; 1000], 7), 1);
+    let run = sorted_by_reference(&store, &Vec::from_iter((0..100).rev().map(update)), 10_000);
+    assert_eq!(memory.files().len(), run.parts().count());
 }
 
 #[test]

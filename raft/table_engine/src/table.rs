@@ -9,6 +9,7 @@ mod inverted;
 mod load;
 mod pending;
 mod rows;
+mod sealed;
 mod segment;
 mod tail;
 #[cfg(test)]

@@ -7,9 +7,10 @@
 use std::borrow::Cow;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use parts::{Merge, PostingsBuilder, Result, Run, RunBuilder, Scan, Store};
+use parts::{Entry, Merge, PostingsBuilder, Result, Run, RunBuilder, Scan, Store};
 use repr::{Diff, RowRef, Timestamp};
 
+use super::sealed::SealedRows;
 use super::{Table, as_row};
 use crate::shard::{EntryBuffers, Forest, Projection, Shard, Tree, TreeKey};
 
@@ -65,6 +66,10 @@ impl TreeWriter {
             TreeBuilder::Postings(builder) => builder.finish(),
         }
     }
+
+    fn into_tree(self) -> Result<Tree> {
+        Ok(tree_of(self.projection.key.clone(), self.finish()?))
+    }
 }
 
 impl ForestWriter {
@@ -89,16 +94,17 @@ impl ForestWriter {
     }
 
     pub fn finish(self) -> Result<Forest> {
-        let trees = self.trees.into_iter().map(|tree| {
-            Ok(Tree {
-                key: tree.projection.key.clone(),
-                runs: Vec::from_iter(Some(tree.finish()?).filter(|run| !run.is_empty())),
-            })
-        });
+        let trees = self.trees.into_iter().map(TreeWriter::into_tree);
         Ok(Forest {
             trees: trees.collect::<Result<_>>()?,
         })
     }
+}
+
+/// A tree with at most one run.
+fn tree_of(key: TreeKey, run: Run) -> Tree {
+    let runs = Vec::from_iter(Some(run).filter(|run| !run.is_empty()));
+    Tree { key, runs }
 }
 
 /// Runs that only this node has.
@@ -217,17 +223,27 @@ impl Forest {
 
 impl Table<'_> {
     /// Writes the sealed batches. Times before `since` become `since`.
+    ///
+    /// The trees are written one after another, so each has all the memory for sorting.
     pub fn write_sealed(self, keys: &[TreeKey], since: Timestamp) -> Result<Forest> {
-        let mut writer = ForestWriter::new(self.0.store()?, keys);
-        for batch in self.0.batches[..self.0.sealed]
-            .iter()
-            .filter(|batch| !batch.has_ended(since))
-        {
-            batch
-                .iter()
-                .try_for_each(|(row, time, diff)| writer.push(row, time.max(since), diff))?;
+        let (store, sealed) = (self.0.store()?, SealedRows::new(self.0, since));
+        let (row_key, others) = keys.split_first().expect("a table has a row tree");
+        let sort_bytes = store.sizes().sort_bytes;
+
+        let mut rows = RunBuilder::of_references(store, sort_bytes, Box::new(sealed.clone()));
+        let (projection, mut buffers) = (Projection::new(row_key, row_key), Default::default());
+        sealed.try_for_each(|value, update| {
+            projection.entries(update, &mut buffers, |entry| {
+                rows.push(Entry { value, ..entry })
+            })
+        })?;
+        let mut trees = vec![tree_of(row_key.clone(), rows.finish()?)];
+        for key in others {
+            let mut writer = TreeWriter::new(store, Projection::new(key, row_key), sort_bytes);
+            sealed.try_for_each(|_, (row, time, diff)| writer.push(row, time, diff))?;
+            trees.push(writer.into_tree()?);
         }
-        writer.finish()
+        Ok(Forest { trees })
     }
 
     /// The table's parts in trees with exactly these keys.
