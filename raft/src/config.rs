@@ -80,9 +80,8 @@ pub struct GroupConfig {
     /// Directory for this group's snapshots only; created if missing.
     pub snapshot_dir: PathBuf,
     /// Minimum log between two snapshots. Beyond it, a snapshot is taken once the log since the
-    /// last one reaches half of that snapshot's size. So a restart takes at most about twice as
-    /// long as reading the snapshot, and the bytes written for snapshots stay in proportion to the
-    /// log.
+    /// last one reaches that snapshot's size. So a restart takes at most about three times as long
+    /// as reading the snapshot, and snapshots write about as many bytes as the log.
     pub snapshot_log_bytes: u64,
     /// Maximum log between two snapshots, however large the last one was.
     pub snapshot_log_bytes_max: u64,
@@ -122,7 +121,7 @@ impl GroupConfig {
             election: Election::Lan,
             snapshot_dir: snapshot_dir.into(),
             snapshot_log_bytes: 32 << 20,
-            snapshot_log_bytes_max: 128 << 20,
+            snapshot_log_bytes_max: 256 << 20,
             log_keep_bytes: 16 << 20,
             relieve_interval: Duration::from_secs(5),
             inflight_bytes_max: 64 << 20,
@@ -141,7 +140,7 @@ impl GroupConfig {
     /// of `snapshot_bytes`.
     pub(crate) fn snapshot_due_at(&self, snapshot_bytes: u64) -> u64 {
         let most = self.snapshot_log_bytes_max.max(self.snapshot_log_bytes);
-        (snapshot_bytes / 2).clamp(self.snapshot_log_bytes, most)
+        snapshot_bytes.clamp(self.snapshot_log_bytes, most)
     }
 
     /// This group's heartbeat interval, minimum and maximum election timeout, in milliseconds. A
@@ -194,8 +193,8 @@ mod tests {
         };
         let due = |snapshot_bytes| config.snapshot_due_at(snapshot_bytes);
         assert_eq!(
-            [due(0), due(150), due(600), due(9000)],
-            [100, 100, 300, 1000]
+            [due(0), due(75), due(600), due(9000)],
+            [100, 100, 600, 1000]
         );
         let least_above_most = GroupConfig {
             snapshot_log_bytes_max: 10,

@@ -25,7 +25,7 @@ const MAKE_EVERY: Duration = Duration::from_secs(3);
 const SUBSCRIBE_FOR: Duration = Duration::from_secs(60);
 /// A change that a subscriber has not heard of for so long is lost.
 const HEARS_WITHIN: Duration = Duration::from_secs(10);
-/// Files of the log at steady work: docs/operations/sizing.md, "Disk".
+/// Files of the log at steady work, without the two in reserve: docs/operations/sizing.md, "Disk".
 const LOG_FILES_MAX: f64 = 6.0;
 
 #[derive(Args)]
