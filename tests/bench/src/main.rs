@@ -8,6 +8,7 @@
 //! `feldera/`, which has Nexmark queries on the crate `dbsp`.
 
 mod access;
+mod analytics;
 mod busy;
 mod careless;
 mod catalog;
@@ -16,8 +17,8 @@ mod connect;
 mod etcd;
 mod expiry;
 mod goals;
-#[cfg(target_os = "linux")]
 mod inserts;
+#[cfg(target_os = "linux")]
 mod instructions;
 mod live;
 mod matching;
@@ -66,6 +67,8 @@ enum Command {
     Access(access::Options),
     /// Queries that run once over a million rows, beside PostgreSQL 15.
     OneShot(one_shot::Options),
+    /// The 22 queries of TPC-H, each asked once, beside PostgreSQL 15.
+    Analytics(analytics::Options),
     /// INSERTs of 1,000 rows, as literals and as array parameters, beside PostgreSQL 15.
     Inserts(inserts::Options),
     /// Pages, ranges, joins and other reads of applications from tables and materialized views,
@@ -94,7 +97,7 @@ enum Command {
     /// Durable writes, linearizable reads and the gap after a leader's death, beside etcd 3.4;
     /// three nodes each.
     Etcd(etcd::Options),
-    /// Three nodes on links with delay, loss and limited bandwidth, beside etcd 3.4. Needs root.
+    /// Three nodes on links with delay, loss and limited bandwidth, beside etcd 3.4 and PostgreSQL 15. Needs root.
     Network(network::Options),
     /// Reads and writes beside a view that needs more memory than there is.
     Careless(careless::Options),
@@ -145,6 +148,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Tpcc(options) => tpcc::run(&options).await,
         Command::Access(options) => access::run(&options).await,
         Command::OneShot(options) => one_shot::run(&options).await,
+        Command::Analytics(options) => analytics::run(&options),
         Command::Inserts(options) => inserts::run(&options).await,
         Command::Reads(options) => reads::run(&options).await,
         Command::Routines(options) => routines::run(&options).await,

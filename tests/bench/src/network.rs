@@ -1,4 +1,4 @@
-//! Three nodes on slow links, beside three of etcd 3.4 on the same links.
+//! Three nodes on slow links, beside three of etcd 3.4 or PostgreSQL 15 on the same links.
 //!
 //! Each measurement forms its own mesh in network namespaces ([`testbed`]). A measurement that fails
 //! or stalls is a missed goal, and the run continues with the next one.
@@ -8,6 +8,7 @@ mod catch_up;
 mod latency;
 mod loopback;
 mod pgbench;
+mod standbys;
 pub mod testbed;
 
 use std::path::PathBuf;
@@ -53,7 +54,7 @@ pub struct Options {
     /// The duration of the other loads.
     #[arg(long, default_value_t = 5, value_parser = value_parser!(u64).range(1..))]
     seconds: u64,
-    /// The alternating rounds of `bulk` and `loopback`.
+    /// The alternating rounds of `bulk`, `standbys` and `loopback`.
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u64).range(1..))]
     rounds: u64,
     /// The data of `bulk`, and the limit for that of `bytes`.
@@ -73,6 +74,8 @@ enum Measurement {
     Pgbench,
     /// The median latency of writes beside etcd's.
     Latency,
+    /// Rates under pgbench at 1 ms, beside PostgreSQL with two standbys.
+    Standbys,
     /// The rate of large writes through the log at 20 ms.
     Bulk,
     /// The bytes sent to a follower during large writes.
@@ -128,6 +131,7 @@ async fn measure(
     match measurement {
         Measurement::Pgbench => pgbench::run(options, condition, report).await,
         Measurement::Latency => latency::run(options, condition, report).await,
+        Measurement::Standbys => standbys::run(options, condition, report).await,
         Measurement::Bulk => bulk::rate(options, condition, report).await,
         Measurement::Bytes => bulk::bytes(options, condition, report).await,
         Measurement::CatchUp => catch_up::run(options, condition, Arrival::Restart, report).await,
@@ -154,6 +158,7 @@ impl Options {
                     })
                     .collect()
             }
+            Measurement::Standbys => vec![Condition::round_trip_ms(1)],
             Measurement::Bulk => vec![Condition::round_trip_ms(20)],
             Measurement::CatchUp | Measurement::Join => vec![Condition::NARROW],
             Measurement::Loopback => vec![Condition::round_trip_ms(0)],

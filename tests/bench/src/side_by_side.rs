@@ -80,6 +80,16 @@ pub async fn run(options: &Options) -> Result<()> {
 impl Pair {
     /// Starts both below `dir`, or else in the system's directory for temporary files.
     pub fn start(binary: &Path, pg_bin: &Path, dir: Option<&Path>) -> Result<Pair> {
+        Pair::start_with(binary, pg_bin, dir, "")
+    }
+
+    /// The same with further options of PostgreSQL.
+    pub fn start_with(
+        binary: &Path,
+        pg_bin: &Path,
+        dir: Option<&Path>,
+        more: &str,
+    ) -> Result<Pair> {
         let temporary = match dir {
             Some(dir) => tempfile::tempdir_in(dir)?,
             None => tempfile::tempdir()?,
@@ -93,7 +103,7 @@ impl Pair {
             clusterd: Launch::new(binary, temporary.path().join("clusterd"))
                 .alone()
                 .start()?,
-            postgres: Postgres::start(pg_bin, &temporary.path().join("pg"))?,
+            postgres: Postgres::start_with(pg_bin, &temporary.path().join("pg"), more)?,
             dir: temporary.path().to_owned(),
             pgbench: pg_bin.join("pgbench"),
             goals: Goals::default(),

@@ -1,5 +1,5 @@
 //! A workload derived from TPC-C, beside PostgreSQL 15 at SERIALIZABLE. It gives no official
-//! result: `docs/benchmarks.md` lists how it differs from the specification. Numbers of clauses
+//! result: `tests/bench/README.md` lists how it differs from the specification. Numbers of clauses
 //! refer to revision 5.11.
 
 mod consistency;

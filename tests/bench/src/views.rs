@@ -109,6 +109,7 @@ pub async fn run(options: &Options) -> Result<()> {
     if options.selects(MANY) {
         let sql = server.target().connect().await?;
         many::run(&sql, &meter, options.views, &mut goals).await?;
+        many::run_readers(&sql, &meter).await?;
     }
     goals.finish()
 }

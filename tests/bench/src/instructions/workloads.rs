@@ -9,10 +9,10 @@ use harness::{Sql, Target};
 use super::callgrind::{CountedServer, Counts};
 use crate::measure::{INSERT, LOOKUP, make_keys, must};
 use crate::nexmark::{self, Writer};
+use crate::views::many::READERS;
 use crate::views::{self, many};
 
 const BUILD_ROWS: usize = 30_000;
-const MANY_VIEWS: usize = 200;
 
 #[derive(Clone, Copy)]
 pub enum Workload {
@@ -154,11 +154,11 @@ async fn many_views(server: CountedServer, sql: &Sql) -> Result<(Counts, u64)> {
     // The count of one write varies with the time slices that it gets.
     const WRITES: u64 = 40;
     many::create_names(sql).await?;
-    many::create(sql, 0..MANY_VIEWS, MANY_VIEWS).await?;
+    many::create(sql, 0..READERS, READERS).await?;
     let work = async {
         for id in 1..=WRITES {
             must(sql, &format!("insert into t0 values (-{id}, 1, -1)")).await?;
-            for view in [0, MANY_VIEWS - 2, MANY_VIEWS - 1] {
+            for view in [0, READERS - 2, READERS - 1] {
                 wait_for(sql, &format!("m{view}")).await?;
             }
         }

@@ -129,7 +129,7 @@ impl<'a> Writer<'a> {
         server: &Server,
         uses_disk: bool,
     ) -> Result<Outcome> {
-        let times_when_done = || self.times_when_done(server.pid(), uses_disk);
+        let times_when_done = || self.times_when_done(server.pid());
         let mut state = StateSize::default();
         let start = times_when_done().await?;
         for (number, commit) in (1..).zip(&commits.batches) {
@@ -188,12 +188,11 @@ impl<'a> Writer<'a> {
         }
     }
 
-    async fn times_when_done(&self, pid: u32, uses_disk: bool) -> Result<[Duration; 2]> {
+    /// The flushes and merges that the commits so far have caused count, too.
+    async fn times_when_done(&self, pid: u32) -> Result<[Duration; 2]> {
         self.wait_for_view().await?;
         wait_until_idle(pid).await?;
-        if uses_disk {
-            wait_for_file_merges(pid).await?;
-        }
+        wait_for_file_merges(pid).await?;
         Ok([process_time(pid)?, compute_time(pid)?])
     }
 }

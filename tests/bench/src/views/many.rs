@@ -1,4 +1,5 @@
-//! A write that ten views read, without other views and among many that read other tables.
+//! A write that ten views read, without other views and among many that read other tables; a write that
+//! many views read.
 
 use std::ops::Range;
 
@@ -13,6 +14,8 @@ use crate::measure::{fill, load_average, must};
 /// The views of each table. Only the first table is written.
 const VIEWS_PER_TABLE: usize = 10;
 const ROWS: usize = 200;
+/// The views of the table that many read.
+pub const READERS: usize = 200;
 
 pub async fn run(sql: &Sql, meter: &Meter, views: usize, goals: &mut Goals) -> Result<()> {
     ensure!(views > VIEWS_PER_TABLE, "too few views to compare");
@@ -34,6 +37,19 @@ pub async fn run(sql: &Sql, meter: &Meter, views: usize, goals: &mut Goals) -> R
         "| a write that {VIEWS_PER_TABLE} views read | {alone:.2} ms | {among:.2} ms \
          | {ratio:.1}x | {goal} | {load} |"
     );
+    Ok(())
+}
+
+/// A write that [`READERS`] views read, in a schema of its own.
+pub async fn run_readers(sql: &Sql, meter: &Meter) -> Result<()> {
+    must(sql, "create schema readers; set search_path = readers").await?;
+    create_names(sql).await?;
+    create(sql, 0..READERS, READERS).await?;
+    let write = |n| format!("insert into t0 values ({}, 1, -1)", ROWS + n);
+    // The last view may be complete before the others, whose work then counts for the next write.
+    let read = format!("select 1 from m{} limit 1", READERS - 1);
+    let cost = meter.update_ms(sql, &write, &read).await?;
+    println!("\nA write that {READERS} views read: {cost:.2} ms");
     Ok(())
 }
 
