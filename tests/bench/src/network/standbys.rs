@@ -17,20 +17,20 @@ use crate::oltp::{self, run_pgbench};
 use crate::postgres::Postgres;
 
 #[derive(Clone, Copy)]
-enum Placement {
+enum ClientPlacement {
     Leader,
     Spread,
 }
 
 /// Each with its script unless that is pgbench's own, and its clients.
-const WORKLOADS: [(&str, Option<&str>, usize, Placement); 7] = [
-    ("INSERT", Some(INSERT), 1, Placement::Leader),
-    ("INSERT", Some(INSERT), 63, Placement::Spread),
-    ("pgbench", None, 18, Placement::Leader),
-    ("pgbench", None, 18, Placement::Spread),
-    ("lookup", Some(LOOKUP), 1, Placement::Leader),
-    ("lookup", Some(LOOKUP), 63, Placement::Leader),
-    ("lookup", Some(LOOKUP), 63, Placement::Spread),
+const WORKLOADS: [(&str, Option<&str>, usize, ClientPlacement); 7] = [
+    ("INSERT", Some(INSERT), 1, ClientPlacement::Leader),
+    ("INSERT", Some(INSERT), 63, ClientPlacement::Spread),
+    ("pgbench", None, 18, ClientPlacement::Leader),
+    ("pgbench", None, 18, ClientPlacement::Spread),
+    ("lookup", Some(LOOKUP), 1, ClientPlacement::Leader),
+    ("lookup", Some(LOOKUP), 63, ClientPlacement::Leader),
+    ("lookup", Some(LOOKUP), 63, ClientPlacement::Spread),
 ];
 
 pub async fn run(options: &Options, condition: Condition, report: &mut Report<'_>) -> Result<()> {
@@ -55,13 +55,13 @@ pub async fn run(options: &Options, condition: Condition, report: &mut Report<'_
     for (name, script, clients, placement) in WORKLOADS {
         std::fs::write(&file, script.unwrap_or_default())?;
         let (nodes, place) = match placement {
-            Placement::Leader => {
+            ClientPlacement::Leader => {
                 let leader = mesh.node(testbed::leader(&mesh).await?);
                 (vec![leader.target()], "at the leader")
             }
-            Placement::Spread => (mesh.targets(), "spread"),
+            ClientPlacement::Spread => (mesh.targets(), "spread"),
         };
-        let load = Load {
+        let load = PgbenchRun {
             program: &program,
             script: script.map(|_| &*file),
             clients,
@@ -83,14 +83,14 @@ pub async fn run(options: &Options, condition: Condition, report: &mut Report<'_
     Ok(())
 }
 
-struct Load<'a> {
+struct PgbenchRun<'a> {
     program: &'a Path,
     script: Option<&'a Path>,
     clients: usize,
     seconds: u64,
 }
 
-impl Load<'_> {
+impl PgbenchRun<'_> {
     /// The transactions a second of all clients, which are divided among the targets.
     fn rate(&self, targets: &[Target]) -> Result<f64> {
         let (clients, seconds) = (self.clients / targets.len(), self.seconds);
