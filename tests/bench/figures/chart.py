@@ -6,7 +6,7 @@ from html import escape
 
 from results import ratio
 
-WIDTH, AXIS_LEFT, AXIS_RIGHT = 820, 410, 760
+WIDTH, AXIS_LEFT, AXIS_RIGHT = 900, 480, 840
 TOP, ROW_HEIGHT, BAR_HEIGHT, BOTTOM = 40, 30, 16, 30
 FASTER, SLOWER, INK, GRID = "#2b7bba", "#d9822b", "#24292f", "#d0d7de"
 
