@@ -42,7 +42,7 @@ use reload::Reload;
 use repr::{Diff, Row, RowRef};
 use sweep::Sweep;
 
-/// A page has up to twice as many rows, unless its frames are wider.
+/// A page has up to twice as many rows, unless its frames are wider. Copies of a row count, but stay in one page.
 const PAGE_ROWS: usize = 512;
 /// A smaller partition is loaded about as quickly as a page is computed twice.
 const PAGED_ROWS_MIN: usize = if cfg!(test) { 4 } else { 4 * PAGE_ROWS };
@@ -118,7 +118,7 @@ impl State {
         let State::InMemory(partition) = self else {
             return None;
         };
-        let may_leave = partition.rows.len() >= PAGED_ROWS_MIN && partition.error.is_none();
+        let may_leave = partition.size() >= PAGED_ROWS_MIN && partition.error.is_none();
         Some((
             partition,
             partition.ordinary_copies().filter(|_| may_leave)?,
@@ -245,9 +245,9 @@ impl GroupLogic for PagedWindows {
         match state {
             State::InMemory(partition) => {
                 self.windows.apply_row(partition, row, diff);
-                let rows = &partition.rows;
-                if rows.len() >= PAGED_ROWS_MIN
-                    && rows.heap_bytes() + rows.len() * COMPUTED_ROW_BYTES > (self.bytes_max)()
+                let size = partition.size();
+                if size >= PAGED_ROWS_MIN
+                    && partition.rows.heap_bytes() + size * COMPUTED_ROW_BYTES > (self.bytes_max)()
                 {
                     state.page();
                 }

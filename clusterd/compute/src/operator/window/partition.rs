@@ -93,6 +93,11 @@ impl Partition {
             + work
     }
 
+    /// The number of rows that need memory. Each copy of a row may have its own values.
+    pub fn size(&self) -> usize {
+        self.rows.len().max(self.copies as usize)
+    }
+
     /// Whether rows that are not looked at cannot give the partition a new error.
     pub fn is_ordinary(&self) -> bool {
         self.exceptional == 0 && self.copies <= PARTITION_ROWS_MAX as u64

@@ -80,6 +80,14 @@ struct Targets {
     computed_copies: usize,
 }
 
+impl Targets {
+    /// An estimate: all values are taken to be as large as the last.
+    fn heap_bytes(&self) -> usize {
+        let bytes = |(last, _): &(Row, Diff)| size_of::<(Row, Diff)>() + last.heap_bytes();
+        self.values.len() * self.values.last().map_or(0, bytes)
+    }
+}
+
 impl BufferedRows {
     fn len(&self) -> usize {
         self.rows.len()
@@ -98,13 +106,17 @@ impl BufferedRows {
         (index.checked_sub(1)).map_or(0, |before| self.rows[before].1 - self.first_position)
     }
 
-    fn at_position(&self, position: usize) -> RowRef<'_> {
-        let index = if self.position(self.len()) == self.len() {
+    /// The index of the row that has the copy at a position.
+    fn index_at(&self, position: usize) -> usize {
+        if self.position(self.len()) == self.len() {
             position
         } else {
             (self.rows).partition_point(|(_, end)| *end <= self.first_position + position)
-        };
-        self.at(index).row.as_ref()
+        }
+    }
+
+    fn at_position(&self, position: usize) -> RowRef<'_> {
+        self.at(self.index_at(position)).row.as_ref()
     }
 
     fn copies(&self, index: usize) -> usize {
@@ -175,7 +187,16 @@ impl Excerpt {
     }
 
     pub fn heap_bytes(&self) -> usize {
-        self.rows.bytes + self.rows.len() * size_of::<(Rc<Ordered>, usize)>()
+        let values = match &self.stage {
+            Stage::Computing(targets) => targets.heap_bytes(),
+            Stage::Begun
+            | Stage::WalkingBack(..)
+            | Stage::Separating(_)
+            | Stage::Summarizing { .. }
+            | Stage::Trimmed
+            | Stage::WalkingOn { .. } => 0,
+        };
+        self.rows.bytes + self.rows.len() * size_of::<(Rc<Ordered>, usize)>() + values
     }
 
     /// Reads until `is_enough` holds for the rows, or the partition ends.
@@ -280,21 +301,26 @@ impl Excerpt {
         }
     }
 
-    /// Where a page should end that must end at `end`: after `rows` rows if it would have twice as many.
+    /// Where a page should end that must end at `end`: after `copies` copies if it would have twice as many.
     pub fn page_end(
         &mut self,
         end: &End,
-        rows: usize,
+        copies: usize,
         work: &mut WorkPiece<'_>,
     ) -> Result<End, Interruption> {
-        let len_max = self.next + 2 * rows;
+        let first = self.rows.position(self.next);
+        // The last row is not counted, because the page can end before it.
+        let is_long = |rows: &BufferedRows, len: usize| {
+            rows.position(len.saturating_sub(1)) >= first + 2 * copies
+        };
         let has_end = |read: &BufferedRows| {
             let last = read.rows.back().zip(end.as_ref());
-            read.len() > len_max || last.is_some_and(|((last, _), end)| last >= end)
+            is_long(read, read.len()) || last.is_some_and(|((last, _), end)| last >= end)
         };
         self.read(has_end, work)?;
-        Ok(if self.rows.index_of(end) > len_max {
-            Some(Rc::clone(self.rows.at(self.next + rows)))
+        let rows = &self.rows;
+        Ok(if is_long(rows, rows.index_of(end)) {
+            Some(Rc::clone(rows.at(rows.index_at(first + copies - 1) + 1)))
         } else {
             end.clone()
         })
@@ -333,9 +359,10 @@ impl Excerpt {
                     (*end, *index)
                 }
                 Stage::Computing(targets) => {
+                    let copies = rows.position(targets.end) - rows.position(self.next);
                     return Ok(PageContext {
-                        targets: targets.end - self.next,
-                        rows: self.next + targets.context_end - targets.end,
+                        targets: copies,
+                        rows: rows.position(targets.context_end) - copies,
                         last: rows.get(targets.context_end).cloned(),
                     });
                 }
@@ -401,7 +428,7 @@ impl Excerpt {
     }
 }
 
-/// The rows that the targets of a page read.
+/// The rows that the targets of a page read. The numbers count copies.
 pub(super) struct PageContext {
     pub targets: usize,
     /// The number of rows on both sides of the targets.

@@ -284,6 +284,25 @@ fn a_change_reads_a_few_pages_and_the_outline_is_small() {
 }
 
 #[test]
+fn copies_count_towards_the_sizes_of_partitions_and_pages() {
+    const COPIES: usize = 60;
+    let plan = plan_of(vec![plain(WindowFunc::RowNumber, vec![])], false);
+    for keys in [2, 40] {
+        let mut driver = Driver::new(&plan, None, 50);
+        let mut rows = Vec::from_iter((0..keys * COPIES as i64).map(|copy| at(copy % keys)));
+        driver.commit(
+            (0..keys).map(|key| (at(key), COPIES as Diff)).collect(),
+            128,
+        );
+        assert!(driver.is_paged(), "{keys} keys");
+        let rows_read = driver.commit(vec![(at(keys - 1), 1)], 128);
+        assert!(rows_read < 20, "{rows_read} rows");
+        rows.push(at(keys - 1));
+        assert!(driver.agrees_with(from_scratch(&plan, &rows)));
+    }
+}
+
+#[test]
 fn rows_beyond_the_ends_of_the_partition_are_not_read() {
     const PAGE: usize = 20;
     let lag = plain(WindowFunc::Lag, vec![Operand::Column(INT)]);
