@@ -297,10 +297,8 @@ impl<'q> AccessPlanner<'q> {
                     let mut sample = self.sample_stored(stored.id, block, SAMPLED_ROWS)?.rows;
                     if sample.is_empty() {
                         // The rows that a filter drops tell more than a guess.
-                        let mut unfiltered = block.clone();
-                        unfiltered.predicates.clear();
                         sample = self
-                            .sample_stored(stored.id, &unfiltered, SAMPLED_ROWS)?
+                            .sample_stored(stored.id, &unfiltered(block), SAMPLED_ROWS)?
                             .rows;
                     }
                     sample
@@ -372,11 +370,18 @@ impl<'q> AccessPlanner<'q> {
                 }
                 From::Rows(_) | From::Relation { .. } => continue,
             };
+            let columns = Vec::from_iter(inputs[outer].columns.clone());
             for inner in 0..inputs.len() {
                 let Some(class) = inputs[inner].side.foreign_key_to(&inputs[outer].side) else {
                     continue;
                 };
-                let Some(path) = self.probe_of(inputs, classes, (outer, inner), &[])? else {
+                let From::Relation { stored, block, .. } = &inputs[inner].from else {
+                    continue;
+                };
+                // The estimate of the input's rows has its filter already, so the index must not apply it.
+                let block = unfiltered(block);
+                let pairing = Pairing::new(*stored, block, classes, inner, &columns, &[]);
+                let Some(path) = self.probe_path(&pairing, None)? else {
                     continue;
                 };
                 let counts = few
@@ -600,4 +605,10 @@ fn is_lookup_key(part: &ScalarExpr, e: &ScalarExpr, stored: Stored<'_>) -> bool 
         Some(("key_canonical", [trimmed])) => part == e || peeled(trimmed) == e,
         _ => part == e && !has_padding(&e.typ(stored.types).ty),
     }
+}
+
+fn unfiltered(block: &Mfp) -> Mfp {
+    let mut block = block.clone();
+    block.predicates.clear();
+    block
 }

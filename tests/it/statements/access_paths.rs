@@ -240,6 +240,27 @@ fn a_join_begins_with_the_key_that_has_few_partners() {
     });
 }
 
+/// The tenant has 8,000 facts of the kind, and only 4,000 tags are red.
+#[test]
+fn a_filter_counts_once_when_the_partners_of_a_key_are_counted() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table kinds (id int primary key, name text);
+             insert into kinds values (0, 'rare'), (1, 'usual');
+             create table facts (id int primary key, item int, tenant int, kind int);
+             insert into facts select g, g, g % 11, sign(g % 100) from generate_series(1, 88000) g;
+             create table tags (id int primary key, item int, red bool);
+             insert into tags select g, g, g % 10 = 0 from generate_series(1, 40000) g;
+             create index on facts (tenant, kind); create index on facts (item);
+             create index on tags (red); create index on tags (item)";
+        let sql = node.sql_after(setup).await;
+        let query = "select count(*) from kinds k, facts f, tags t
+            where k.name = 'usual' and f.kind = k.id and f.tenant = 7 and f.item = t.item and t.red";
+        let (rows, plan) = rows_read(&sql, query).await;
+        assert!(rows < 9_000, "{plan}");
+    });
+}
+
 #[test]
 fn outer_joins_scan_a_filtered_table_once() {
     run(async {
