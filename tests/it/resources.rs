@@ -5,5 +5,7 @@ mod fuzzing;
 mod http_answers;
 mod limits;
 pub mod nesting;
+#[cfg(target_os = "linux")]
+mod parallel_scans;
 mod runaway;
 mod spill;

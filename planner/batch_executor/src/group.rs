@@ -297,6 +297,7 @@ impl<'q> Query<'q> {
             take: &take,
             block: Some(block.mfp()),
             keeps_order: false,
+            is_divisible: grouping.is_divisible(),
         };
         let mut groups = self
             .share(&input, consumer)?
@@ -368,6 +369,12 @@ impl<'a> Grouping<'a> {
             can_spill: key > 0 || aggregates.iter().any(Aggregate::counts_distinct),
             aggregates,
         }
+    }
+
+    /// Each thread would keep its own set of the same DISTINCT values. Unless those can spill, a query that fits in
+    /// memory could then fail, depending on how many threads are free.
+    fn is_divisible(&self) -> bool {
+        self.can_spill || !self.aggregates.iter().any(|of| of.expr.distinct)
     }
 
     /// How many values a row has.

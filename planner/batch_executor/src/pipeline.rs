@@ -404,6 +404,7 @@ impl Query<'_> {
             take: &|gathered, row, diff| gathered.push(row, diff),
             block: None,
             keeps_order: true,
+            is_divisible: true,
         };
         let gathered = self.share(pipeline, consumer)?;
         Spool::concat(memory, gathered)

@@ -31,6 +31,8 @@ pub(super) struct Consumer<'c, S> {
     pub block: Option<&'c Mfp>,
     /// Whether a single state would pass on the rows in their order.
     pub keeps_order: bool,
+    /// Whether there may be more than one state.
+    pub is_divisible: bool,
 }
 
 /// A consumer with the states that no thread is using.
@@ -90,7 +92,7 @@ impl Query<'_> {
             (true, Some(_)) => 2 * THREAD_ROWS,
             (true, None) => usize::MAX,
         };
-        match parts.filter(|parts| parts.count() >= rows_min) {
+        match parts.filter(|parts| consumer.consumer.is_divisible && parts.count() >= rows_min) {
             Some(parts) => self.share_morsels(parts, &steps, consumer),
             None => consumer.read(self.runner, &steps, &mut |sink| {
                 self.read_source(&pipeline.source, sink).map(drop)

@@ -182,6 +182,7 @@ impl<'q> Query<'q> {
             take: &take,
             block: None,
             keeps_order: false,
+            is_divisible: true,
         };
         let groups = match self.share(input, consumer) {
             Err(error) if error.sqlstate == SqlState::OUT_OF_MEMORY => return Ok(None),

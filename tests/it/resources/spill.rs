@@ -81,15 +81,15 @@ fn spilled_queries_answer_as_those_in_memory() {
     });
 }
 
-/// Threads look for the first 500 rows, and give up because their candidates take 3 MB.
+/// Threads look for the first 2,000 rows, and give up because their candidates take 2 MB.
 #[test]
 fn first_rows_that_do_not_fit_are_sorted_on_disk() {
     run(async {
         let node = Node::start();
-        let setup = "create table t as select g from generate_series(1, 9000) g";
+        let setup = "create table t as select g from generate_series(1, 34000) g";
         let sql = node.sql_after(&format!("{setup}; {LOW_MEMORY}")).await;
         let query =
-            "select g, repeat(g::text, 1500) v from t order by v desc, g limit 2 offset 498";
+            "select g, repeat(g::text, 200) v from t order by v desc, g limit 2 offset 1998";
         let (before, rows) = (metric(&node, SPILLED_BYTES), answer(&sql, query).await);
         assert!(metric(&node, SPILLED_BYTES) > before);
         all(&sql, &["reset clusterd.memory_limit"]).await;
