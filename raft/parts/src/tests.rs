@@ -227,6 +227,35 @@ fn every_flipped_byte_is_an_error() {
     assert_eq!(find_all(), Ok(()));
 }
 
+/// A part that moves unread keeps its checksums. No merge may give damaged bytes new ones.
+#[test]
+fn a_merge_does_not_hide_damage() {
+    let (mut moved, mut rewritten) = (0, 0);
+    for place in 0.. {
+        let memory = MemoryStore::default();
+        let store: Arc<dyn Store> = Arc::new(memory.clone());
+        let runs = [0..300, 280..320].map(|keys| sorted(&store, &ascending(keys)));
+        let mut parts = runs.iter().flat_map(Run::parts);
+        let Some(id) = parts.nth(place).map(|part| part.id) else {
+            break;
+        };
+        drop(parts);
+        memory.files().get_mut(&id).unwrap()[8] ^= 1;
+        let error = match Compaction::new(&store, runs.into(), 0).finish() {
+            Ok(merged) => {
+                moved += 1;
+                read(&store, &[merged], Scan::all()).err()
+            }
+            Err(error) => {
+                rewritten += 1;
+                Some(error)
+            }
+        };
+        assert_eq!(error, Some(damaged(id)), "part {place}");
+    }
+    assert!(moved > 0 && rewritten > 0, "{moved} and {rewritten}");
+}
+
 #[test]
 fn a_file_is_invalid_under_another_name() {
     let memory = MemoryStore::default();
