@@ -145,10 +145,10 @@ pub(crate) fn unlimited_effort(steps: usize) -> Result<(), SqlError> {
     let now = before.wrapping_add(steps as u64);
     SPENT.set(now);
     if before / STEPS_PER_CHECK == now / STEPS_PER_CHECK {
-        Ok(())
-    } else {
-        wanted()
+        return Ok(());
     }
+    // A compiled block discards errors, and has the interpreter repeat the row. So the next step checks again.
+    wanted().inspect_err(|_| SPENT.set(now | (STEPS_PER_CHECK - 1)))
 }
 
 /// The steps that this thread has reported since [`take_spent`].
@@ -255,6 +255,21 @@ mod tests {
         );
         begin();
         assert_eq!(effort(1), Ok(()));
+    }
+
+    #[test]
+    fn an_interrupt_that_is_discarded_comes_again_with_the_next_step() {
+        struct Cancelled;
+        impl Interrupt for Cancelled {
+            fn check(&self) -> Result<(), SqlError> {
+                Err(SqlError::new(SqlState::QUERY_CANCELED, "enough"))
+            }
+        }
+        begin();
+        interruptible(Arc::new(Cancelled), || {
+            assert!(work().is_err());
+            assert!(effort(1).is_err() && effort(1).is_err());
+        });
     }
 
     /// Calls a function of numerics; how many steps it has reported.
