@@ -252,6 +252,9 @@ impl Search<'_> {
                 }
                 self.report_distinct(&rows);
                 let mut groups = Collection::of_size(rows.size.min(groups_of(plan)));
+                if plan.aggregates.is_empty() && groups.size == Size::Many {
+                    groups.lineage = Lineage::of_distinct();
+                }
                 match (
                     rows.fan_out_into(&plan.group_key),
                     plan.aggregates.is_empty(),

@@ -58,7 +58,10 @@ impl JoinedRows {
     }
 
     fn follow_range(&mut self, lineages: &[&Lineage], range: &RangeJoin) {
-        let repeats = |i: usize| lineages[i].repeats(&range.keys[i]) == Some(true);
+        // DISTINCT rows that agree in the key still differ in the compared value.
+        let repeats = |i: usize| {
+            lineages[i].is_distinct() || lineages[i].repeats(&range.keys[i]) == Some(true)
+        };
         let is_half_open = range.first.is_some() && range.second.is_none();
         self.fan_out = (is_half_open && repeats(0) && repeats(1)).then_some(FanOut::HalfOpen);
         let sides = [0, 1].map(|i| JoinSide {

@@ -14,6 +14,8 @@ use std::collections::BTreeSet;
 #[derive(Clone, Default)]
 pub struct Lineage {
     relations: Vec<RelationRows>,
+    /// Whether these are many DISTINCT rows, such as the values for which a correlated subquery is computed.
+    is_distinct: bool,
 }
 
 /// The rows of a table or a view in a collection.
@@ -73,7 +75,19 @@ impl Lineage {
         let columns = None;
         Lineage {
             relations: vec![RelationRows { keys, columns }],
+            is_distinct: false,
         }
+    }
+
+    pub fn of_distinct() -> Lineage {
+        Lineage {
+            relations: vec![],
+            is_distinct: true,
+        }
+    }
+
+    pub fn is_distinct(&self) -> bool {
+        self.is_distinct
     }
 
     pub fn of_union(inputs: impl Iterator<Item = Lineage>) -> Lineage {
@@ -82,6 +96,7 @@ impl Lineage {
         let relations = inputs.flat_map(|input| input.relations);
         Lineage {
             relations: relations.take(RELATIONS_MAX).collect(),
+            is_distinct: false,
         }
     }
 
@@ -112,6 +127,7 @@ impl Lineage {
             });
             Lineage {
                 relations: relations.collect(),
+                is_distinct: false,
             }
         };
         Lineage::of_union((0..2).filter(|n| multiplies[*n]).map(of_side))
@@ -139,6 +155,7 @@ impl Lineage {
             let own = own.filter(|own| own.len() == group_key.len());
             own.map(|key| rows.keys.push(key)).is_some()
         });
+        self.is_distinct = false;
         self
     }
 
