@@ -10,7 +10,7 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 120
+    timeout-minutes: 240
     # A binary needs at least the C library that it was built with.
     container: rust:1-bookworm
     steps:

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds a Debian package and a tar archive of clusterd: target/package/clusterd_VERSION_ARCH.deb and clusterd-VERSION-ARCH.tar.gz.
-#   clusterd/package/build.sh [--binary FILE]     FILE instead of a new `dist` build
+#   clusterd/package/build.sh [--binary FILE]     FILE instead of a new build by optimize.sh
 # Needs dpkg-deb for the package; where it is missing, only the archive is built, and the exit status says so.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
@@ -13,8 +13,8 @@ while [ $# -gt 0 ]; do
 done
 target=${CARGO_TARGET_DIR:-target}
 if [ -z "$binary" ]; then
-  cargo build --profile dist --locked -p clusterd --features connectors
-  binary=$target/dist/clusterd
+  clusterd/package/optimize.sh --features connectors
+  binary=$target/optimized/clusterd
 fi
 version=$("$binary" --version | awk '{print $2}')
 machine=$(uname -m)
