@@ -33,6 +33,7 @@ pub use binary::{parse_binary, write_binary};
 pub use bits::{bits_fit, low_bits};
 pub use datetime_in::{parse_iso_moment, parse_zone};
 pub use float_out::{write_float32, write_float64};
+pub use interval_in::interval_depends_on_fields;
 pub use string::{
     byte_of_char, char_fit, char_of_byte, checked_text, name_fit, text_of, varchar_fit,
 };

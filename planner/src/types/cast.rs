@@ -133,7 +133,7 @@ pub fn cast_context(from: &SqlType, to: &SqlType) -> Option<CastContext> {
         (_, T::PgChar) | (T::PgChar, _) if !is_string(from) || !is_string(to) => return None,
         // Every value has a text form, and every type can be read from one.
         (_, to) if is_string(to) => {
-            if matches!(to, T::Text | T::Varchar(_) | T::Char(_)) {
+            if matches!(to, T::Text | T::Varchar(_) | T::Char(_) | T::Name) {
                 Assignment
             } else {
                 Explicit
@@ -257,7 +257,12 @@ pub fn apply(expr: HirScalar, from: &SqlType, to: &SqlType) -> Result<HirScalar,
         let nullable = ty.nullable;
         return Ok(HirScalar::Literal(Ok(row), target.nullable(nullable)));
     }
-    call(&name, vec![expr], target)
+    let value = call(&name, vec![expr], target)?;
+    if *to == T::Name && name != "fit_typmod" {
+        // A name is cut to 63 bytes.
+        return call("fit_typmod", vec![value], T::Name);
+    }
+    Ok(value)
 }
 
 /// Whether the target's modifier cannot be applied afterwards: an integer keeps its last bits.

@@ -7,6 +7,7 @@ use executor::transaction::block::fail_transaction;
 use executor::transaction::snapshot::{known_point, request_read_point};
 use repr::Datum;
 use repr::error::Result;
+use repr::format::{interval_depends_on_fields, read_datum};
 use repr::{Row, RowArena, SqlType};
 use session::Attempt;
 use session::adapter::plan_cache;
@@ -72,12 +73,8 @@ pub async fn run_cached(session: &mut Session, sql: &str) -> Option<Result<Outpu
             }
         }
     };
-    let params = literal_params(&session.attempt(), &lifted.literals, &prepared.param_types);
-    match params {
-        Ok(params) => Some(run::run(session, prepared, &params).await),
-        // Without the cache the error is reported as in PostgreSQL, with its position.
-        Err(_) => None,
-    }
+    let params = literal_params(&session.attempt(), &lifted.literals, &prepared.param_types)?;
+    Some(run::run(session, prepared, &params).await)
 }
 
 /// Plans a statement whose literals were replaced by parameters. `None`: the plan cannot be
@@ -114,11 +111,13 @@ fn plan_shared(
     (!volatile && prepared.param_types.len() == lifted.literals.len()).then(|| Arc::new(prepared))
 }
 
+/// `None` if a literal has no value as a parameter, or another one. Without the cache, an error is reported as in
+/// PostgreSQL, with its position.
 fn literal_params(
     attempt: &Attempt<'_>,
     literals: &[Literal<'_>],
     types: &[SqlType],
-) -> Result<Params> {
+) -> Option<Params> {
     let (arena, mut params) = (RowArena::new(), Params::default());
     params.values.reserve_exact(literals.len());
     for (index, (literal, ty)) in literals.iter().zip(types).enumerate() {
@@ -127,7 +126,11 @@ fn literal_params(
             Literal::Int8(n) => Datum::Int64(*n),
             Literal::Unknown(text) => {
                 let format = prepare::preparer(attempt).input_format();
-                let datum = repr::format::read_datum(ty, text, &format, &arena)?;
+                // The type of a parameter lacks the fields of the column that it is assigned to.
+                if *ty == SqlType::Interval && interval_depends_on_fields(text, &format) {
+                    return None;
+                }
+                let datum = read_datum(ty, text, &format, &arena).ok()?;
                 if datum != Datum::String(text) {
                     params.literals.push((index, text.to_string()));
                 }
@@ -136,5 +139,5 @@ fn literal_params(
         };
         params.values.push((Row::pack_slice(&[datum]), ty.clone()));
     }
-    Ok(params)
+    Some(params)
 }

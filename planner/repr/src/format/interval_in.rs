@@ -29,6 +29,18 @@ pub(super) fn parse(
         })
 }
 
+/// Whether the text has another meaning in a type with fields, as `5` has in `interval year`, and `1:30` in
+/// `interval minute to second`.
+pub fn interval_depends_on_fields(text: &str, ctx: &FormatCtx) -> bool {
+    let value = |fields| {
+        read(text, fields, ctx.interval_style)
+            .and_then(Sum::finish)
+            .ok()
+    };
+    let plain = value(IntervalFields::All);
+    value(IntervalFields::Year) != plain || value(IntervalFields::MinuteToSecond) != plain
+}
+
 /// A unit of an interval, from small to large.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Unit {
