@@ -196,6 +196,10 @@ pub fn apply(expr: HirScalar, from: &SqlType, to: &SqlType) -> Result<HirScalar,
         }
         (from, to) if is_oid_like(from) && is_oid_like(to) => "relabel".to_owned(),
         (T::Int2Vector | T::OidVector, T::Array(_)) => "relabel".to_owned(),
+        (T::Int2Vector | T::OidVector, T::Name) => {
+            let text = apply(expr, from, &T::Text)?;
+            return apply(text, &T::Text, to);
+        }
         (T::Int2Vector | T::OidVector, to) if is_string(to) => {
             let blank = HirScalar::literal(Datum::String(" "), T::Text);
             return call("array_to_text", vec![expr, blank], target);
