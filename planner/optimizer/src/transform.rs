@@ -32,6 +32,7 @@ mod join_cut;
 pub mod join_fusion;
 pub mod join_implementation;
 pub mod join_order;
+mod late_columns;
 mod late_dimensions;
 mod left_join_chains;
 mod needless_guards;

@@ -27,6 +27,7 @@ use crate::transform::fuse::fuse;
 use crate::transform::grouping_sets::grouping_sets;
 use crate::transform::inline_lets::{inline_lets, unique_locals};
 use crate::transform::join_fusion::join_fusion;
+use crate::transform::late_columns::late_columns;
 use crate::transform::late_dimensions::late_dimensions;
 use crate::transform::left_join_chains::left_join_chains;
 use crate::transform::needless_guards::needless_guards;
@@ -106,8 +107,10 @@ pub const MAINTAINED: &[(&str, MaintainedRewrite)] = &[
     // The second time for a source that is itself an outer join.
     ("eager_aggregation", |mir, _| eager_aggregation(mir)),
     ("eager_aggregation", |mir, _| eager_aggregation(mir)),
-    // Last, because eager aggregation needs outer joins as they were lowered.
+    // The last two, because eager aggregation needs outer joins as they were lowered, and a TopK with
+    // all its columns.
     ("left_join_chains", |mir, _| left_join_chains(mir)),
+    ("late_columns", |mir, _| late_columns(mir)),
 ];
 
 /// The rewrites that end the logical phase.

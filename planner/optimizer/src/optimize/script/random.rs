@@ -492,6 +492,29 @@ fn star(dice: &mut Dice) -> String {
     )
 }
 
+fn first_children(dice: &mut Dice) -> String {
+    let parent = dice.pick(&["p", "p", "q", "(select * from p where k > 0)"]);
+    let on = dice.pick(&[
+        "a.id = b.k",
+        "a.id = b.k",
+        "a.id = b.l",
+        "a.k = b.k",
+        "a.id = b.k and a.i <= b.i",
+        "a.id = b.k and a.t <> b.t",
+        "a.id = b.k join r c on c.id = b.id",
+    ]);
+    let group = dice.pick(&["a.id", "a.id", "b.k", "a.id, b.t", "a.id, a.t", "a.k"]);
+    let order = dice.pick(&["b.i", "b.id desc", "a.t, b.f"]);
+    let rows = format!(
+        "select a.t, b.id, a.ints, a.n, b.i, \
+         row_number() over (partition by {group} order by {order}) r \
+         from {parent} a join q b on {on}"
+    );
+    let reader = dice.pick(&["r = 1", "r <= 2", "r = 2", "r = 1 and 1 / n > 0"]);
+    let outputs = dice.pick(&["*", "t, id, ints", "id, ints"]);
+    format!("select {outputs} from ({rows}) w where {reader}")
+}
+
 fn guarded_join(dice: &mut Dice) -> String {
     let on = dice.pick(FALLIBLE);
     format!("select a.id, b.id from p a join q b on a.l = b.l and ({on})")
@@ -790,6 +813,11 @@ fn stars_have_the_same_aggregates() {
         star,
         &["late_dimensions", "grouping_sets", "eager_aggregation"],
     );
+}
+
+#[test]
+fn first_children_have_the_same_parents() {
+    check(30, first_children, &["late_columns"]);
 }
 
 #[test]
