@@ -9,7 +9,7 @@
 //!
 //! The life of an entry: a [`RunBuilder`] buffers it and hands it to a [`RunWriter`], which packs
 //! [`Block`]s into files. The result is a [`Run`]. [`find`] and [`Merge`] read runs, and a
-//! [`Compaction`] turns several into one.
+//! [`Compaction`] turns several into one. Runs that hardly overlap are only [`regrouped`].
 //!
 //! Caveat: a file does not describe itself. It can be read only with its [`Part`].
 
@@ -24,6 +24,7 @@ mod merge;
 mod part;
 mod postings_builder;
 mod read;
+mod regroup;
 mod run_builder;
 mod store;
 mod write;
@@ -36,6 +37,7 @@ pub use merge::{Group, Merge, Scan, consolidate};
 pub use part::{Checksum, Extent, Part, PartId, PartRef, Run, Stats, Sums};
 pub use postings_builder::PostingsBuilder;
 pub use read::{KeyRange, SearchPath, count, find, split_keys};
+pub use regroup::regrouped;
 pub use run_builder::{RunBuilder, ValueSource};
 pub use store::{Caching, NewFile, Sizes, Store, damaged};
 pub use write::RunWriter;

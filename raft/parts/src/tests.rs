@@ -198,6 +198,53 @@ fn ascending_keys_are_hardly_rewritten() {
 }
 
 #[test]
+fn runs_that_overlap_their_neighbours_are_regrouped() {
+    let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
+    let updates = [200, 0, 300, 100].map(|first| ascending(first..first + 105));
+    let runs = updates.each_ref().map(|updates| sorted(&store, updates));
+    let fewer = regrouped(&runs, &store.sizes()).unwrap();
+    assert_eq!(fewer.len(), 2);
+    let ids = |runs: &[Run]| BTreeSet::from_iter(runs.iter().flat_map(Run::parts).map(|of| of.id));
+    assert_eq!(ids(&fewer), ids(&runs));
+    let expected = model(&updates.concat(), &Scan::all());
+    assert_eq!(read(&store, &fewer, Scan::all()).unwrap(), expected);
+}
+
+#[test]
+fn runs_are_not_regrouped_if_a_merge_would_gain_more() {
+    let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
+    let (sizes, run) = (store.sizes(), |keys| sorted(&store, &ascending(keys)));
+    let apart = [0, 100, 200, 300].map(|first| run(first..first + 100));
+    assert_eq!(regrouped(&apart, &sizes).unwrap().len(), 1);
+
+    let crowded = [0..101, 100..200, 100..300, 300..400].map(run);
+    assert_eq!(regrouped(&crowded, &sizes), None);
+    let many_parts = [0, 1, 2, 3].map(|n| run(n * 5000..(n + 1) * 5000));
+    assert_eq!(regrouped(&many_parts, &sizes), None);
+    let deletion = sorted(&store, &[((vec![9], vec![], 7), -1)]);
+    assert_eq!(regrouped(&[&apart[..], &[deletion]].concat(), &sizes), None);
+    let part_bytes = 20 * sizes.part_bytes;
+    assert_eq!(
+        regrouped(
+            &apart,
+            &Sizes {
+                part_bytes,
+                ..sizes
+            }
+        ),
+        None
+    );
+}
+
+#[test]
+fn keys_that_differ_behind_the_bounds_of_their_parts_are_not_regrouped() {
+    let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
+    let key = |last: u8| Vec::from_iter((0..=255).chain([last]));
+    let runs = [2, 1].map(|last| sorted(&store, &[((key(last), vec![], 7), 1)]));
+    assert_eq!(regrouped(&runs, &store.sizes()), None);
+}
+
+#[test]
 fn values_larger_than_the_buffer_are_written_once_by_reference() {
     let memory = MemoryStore::default();
     let store: Arc<dyn Store> = Arc::new(memory.clone());

@@ -344,3 +344,39 @@ fn vacuum_full_frees_the_space_of_a_dropped_column() {
         assert_eq!(column(&sql, "table total").await, "500490");
     });
 }
+
+#[test]
+fn rows_with_nearly_ascending_keys_are_written_once() {
+    run(async {
+        let mut node = Node::start_with(|launch| launch.args(&["--tail-bytes", "1MB"]));
+        let sql = node.sql().await;
+        all(
+            &sql,
+            &["create table t (k int primary key, v text, w text)"],
+        )
+        .await;
+        // The keys of each statement are among those of the next one, which has the other parity.
+        for n in 0..100 {
+            let insert = format!(
+                "insert into t select k, md5(k::text), md5('a' || k) || md5('b' || k)
+                 from generate_series({n} * 1001, {n} * 1001 + 1198, 2) k"
+            );
+            all(&sql, &[&insert]).await;
+        }
+        let storage = "select tail_bytes < 400000, pending_merge_bytes, parts > runs
+            from mz_internal.mz_table_storage";
+        soon(&sql, storage, "t|0|t").await;
+        let kept = column(&sql, "select disk_bytes from mz_internal.mz_table_storage").await;
+        let kept: f64 = kept.parse().expect("a number");
+        let written = node.server.metrics().expect("metrics")["clusterd_part_written_bytes_total"];
+        assert!(written < 1.5 * kept, "{written} bytes for {kept}");
+
+        node.crash();
+        let sql = node.sql().await;
+        assert_eq!(column(&sql, &format!("{CHECK} t")).await, "60000|60000");
+        for key in [0, 50 * 1001, 99 * 1001 + 1198] {
+            let duplicate = format!("insert into t values ({key})");
+            assert_eq!(sql.state(&duplicate).await, "23505");
+        }
+    });
+}

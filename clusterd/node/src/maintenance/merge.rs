@@ -19,7 +19,7 @@ use crate::env::claims::Claim;
 use crate::env::small_loads::has_too_many_runs;
 use crate::env::transfer::{blocking, replicate_with_third_copy};
 
-/// A merge of up to this number of full parts is small.
+/// A merge of up to this number of full parts is small, and so is one that only regroups parts.
 const SMALL_PARTS: u64 = 8;
 /// While a tree is being built, the rows are merged only if they have more runs than this.
 const RUNS_BESIDE_BUILD_MAX: usize = 16;
@@ -124,7 +124,8 @@ impl<'a> Merger<'a> {
             let claim = claims.claim(state.shard(*id)?.forest().row_runs());
             return Some((*id, Job::Build, claim));
         }
-        let small_bytes = SMALL_PARTS * self.env.files().sizes().part_bytes as u64;
+        let sizes = self.env.files().sizes();
+        let small_bytes = SMALL_PARTS * sizes.part_bytes as u64;
         let trees = shards
             .iter()
             .flat_map(|shard| shard.forest().trees.iter().map(|tree| (shard.id, tree)));
@@ -132,7 +133,8 @@ impl<'a> Merger<'a> {
             let free = tree.runs.iter().filter(|run| claims.is_free(run));
             let since = state.since(id)?;
             let runs = parts::runs_to_merge(&free.cloned().collect::<Vec<_>>(), since);
-            let is_small = runs.iter().map(Run::bytes).sum::<u64>() <= small_bytes;
+            let is_small = runs.iter().map(Run::bytes).sum::<u64>() <= small_bytes
+                || parts::regrouped(&runs, &sizes).is_some();
             let fits = if disturbs_build(&state, id, &tree.key) {
                 is_small && tree.runs.len() > RUNS_BESIDE_BUILD_MAX
             } else {
@@ -163,43 +165,50 @@ pub(super) async fn merge_runs(
     runs: Vec<Run>,
     since: Timestamp,
 ) -> Result<bool> {
+    if let Some(fewer) = parts::regrouped(&runs, &env.files().sizes()) {
+        return replace_runs(env, claim, shard, tree, &runs, fewer).await;
+    }
     let mut compaction = Compaction::new(&env.files().store(), runs, since);
     while !compaction.is_done() {
-        let before = compaction.runs();
+        let inputs = compaction.runs();
         compaction = blocking(env, move || compaction.step()).await?;
-        let (outputs, mut holders) = (compaction.runs(), Holders::new());
-        let old: BTreeSet<_> = before
-            .iter()
-            .flat_map(Run::parts)
-            .map(|part| part.id)
-            .collect();
-        let new = outputs
-            .iter()
-            .flat_map(Run::parts)
-            .filter(|part| !old.contains(&part.id))
-            .cloned()
-            .collect();
-        replicate_with_third_copy(env, shard, new, &mut holders).await?;
-        claim.extend(&outputs);
-        env.group().note_use();
-        let inputs = before.iter().map(Run::fingerprint).collect();
-        if !propose(
-            env,
-            PartOp::Merge {
-                shard,
-                tree: tree.clone(),
-                inputs,
-                outputs,
-                holders,
-            },
-        )
-        .await?
+        if !replace_runs(env, claim, shard, tree, &inputs, compaction.runs()).await?
             || disturbs_build(&env.storage().view(), shard, tree)
         {
             return Ok(false);
         }
     }
     Ok(true)
+}
+
+/// Copies the new parts to other nodes, and commits the runs. Returns false if the inputs have changed.
+async fn replace_runs(
+    env: &Env,
+    claim: &Claim<'_>,
+    shard: ShardId,
+    tree: &TreeKey,
+    inputs: &[Run],
+    outputs: Vec<Run>,
+) -> Result<bool> {
+    let old = BTreeSet::from_iter(inputs.iter().flat_map(Run::parts).map(|part| part.id));
+    let new = outputs
+        .iter()
+        .flat_map(Run::parts)
+        .filter(|part| !old.contains(&part.id))
+        .cloned()
+        .collect();
+    let mut holders = Holders::new();
+    replicate_with_third_copy(env, shard, new, &mut holders).await?;
+    claim.extend(&outputs);
+    env.group().note_use();
+    let merge = PartOp::Merge {
+        shard,
+        tree: tree.clone(),
+        inputs: inputs.iter().map(Run::fingerprint).collect(),
+        outputs,
+        holders,
+    };
+    propose(env, merge).await
 }
 
 /// A merge of the rows would have a build start again.
