@@ -611,13 +611,19 @@ async fn three_members_survive_their_leader_and_catch_up_by_log_and_by_snapshot(
     three.kill(first).await;
     let second = three.propose(command(1)).await;
     assert_ne!(first, second);
-    // Enough for several snapshots, so that the log the dead member needs is purged.
-    let body = vec![1; 40_000];
-    for _ in 0..100 {
-        three.propose(Bytes::from(body.clone())).await;
+    // Timing decides where snapshots are cut. One that has 50 entries fills more than two pieces.
+    let has_purged = |node: &Node| {
+        node.wal
+            .state(ENV_GROUP)
+            .purged
+            .is_some_and(|p| p.index > 50)
+    };
+    let (body, mut large) = (Bytes::from(vec![1; 60_000]), 0);
+    while !three.nodes.values().all(has_purged) {
+        assert!(large < 1000, "the log is not purged");
+        three.propose(body.clone()).await;
+        large += 1;
     }
-    let wal = three.nodes[&second].wal.clone();
-    wait(|| wal.state(ENV_GROUP).purged.is_some_and(|p| p.index > 50)).await;
     three.start(config(first)).await;
     three.converged().await;
     // The dead member lacked too much of the log, so it got a snapshot, in several pieces.
@@ -626,7 +632,7 @@ async fn three_members_survive_their_leader_and_catch_up_by_log_and_by_snapshot(
     assert!(pieces >= 3, "{pieces} pieces");
     three.propose(command(2)).await;
     three.converged().await;
-    assert_eq!(three.nodes[&first].toy.len(), 103);
+    assert_eq!(three.nodes[&first].toy.len(), large + 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
