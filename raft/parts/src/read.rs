@@ -50,6 +50,11 @@ fn parts_within(run: &Run, start: &[u8], end: Option<&[u8]>) -> Range<usize> {
     first..first + count
 }
 
+/// Whether the run may have keys from `start` up to and including `end`. Reads no block.
+pub fn reaches(run: &Run, start: &[u8], end: Option<&[u8]>) -> bool {
+    !parts_within(run, start, end).is_empty()
+}
+
 /// Visits the entries with exactly this key. Filters spare it 99.6 % of the blocks that lack it.
 pub fn find(
     store: &dyn Store,

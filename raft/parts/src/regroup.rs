@@ -25,7 +25,7 @@ const PARTS_MAX: usize = 256;
 /// Lists the same parts as at most half as many runs. Returns `None` if that is impossible, or if a merge
 /// would gain more: it makes small parts larger, and removes deleted rows.
 pub fn regrouped(runs: &[Run], sizes: &Sizes) -> Option<Vec<Run>> {
-    let mut parts = Vec::from_iter(runs.iter().flat_map(|run| &*run.0));
+    let parts = Vec::from_iter(runs.iter().flat_map(|run| &*run.0));
     let bytes: u64 = runs.iter().map(Run::bytes).sum();
     if parts.len() > PARTS_MAX
         || bytes < (parts.len() * sizes.part_bytes) as u64 / SMALL_PART_FRACTION
@@ -33,18 +33,29 @@ pub fn regrouped(runs: &[Run], sizes: &Sizes) -> Option<Vec<Run>> {
     {
         return None;
     }
+    let groups = fewest_runs(parts);
+    let run = |parts: Vec<&PartRef>| parts.into_iter().cloned().collect();
+    (2 * groups.len() <= runs.len()).then(|| groups.into_iter().map(run).collect())
+}
+
+/// The most parts of these runs that the search for one key has to look at.
+pub fn overlap<'a>(runs: impl Iterator<Item = &'a Run>) -> usize {
+    fewest_runs(runs.flat_map(|run| &*run.0).collect()).len()
+}
+
+fn fewest_runs(mut parts: Vec<&PartRef>) -> Vec<Vec<&PartRef>> {
     parts.sort_by_key(|listed| &listed.part.first);
-    let mut groups: Vec<Vec<PartRef>> = vec![];
+    let mut groups: Vec<Vec<&PartRef>> = vec![];
     for listed in parts {
         // Bounds are cut, so equal ones may stand for keys in any order.
-        let precedes = |last: &PartRef| last.part.last < listed.part.first;
+        let precedes = |last: &&PartRef| last.part.last < listed.part.first;
         match groups
             .iter_mut()
             .find(|run| run.last().is_some_and(precedes))
         {
-            Some(run) => run.push(listed.clone()),
-            None => groups.push(vec![listed.clone()]),
+            Some(run) => run.push(listed),
+            None => groups.push(vec![listed]),
         }
     }
-    (2 * groups.len() <= runs.len()).then(|| groups.into_iter().map(Run::from_iter).collect())
+    groups
 }

@@ -1,8 +1,8 @@
 //! Merges runs of several batches by key and value, and adds up the updates of equal rows.
 //!
-//! The runs wait in a sorted list, not in a heap. Batch sizes fall geometrically, so most rows come
-//! from a few runs, and those stay at the end of the list. While one run is ahead of all others, a
-//! row costs one comparison.
+//! The runs wait in a sorted list, not in a heap. Batches differ much in size or hardly overlap, so
+//! consecutive rows come from a few runs, and those stay at the end of the list. While one run is ahead
+//! of all others, a row costs one comparison.
 
 use super::ShortList;
 use super::layout::{RowBuilder, RowLayout};

@@ -92,6 +92,9 @@ impl Span {
     /// `None` if the batch has no key in the span.
     pub fn run_in<'a>(&self, batch: &'a SortedBatch) -> Option<Run<'a>> {
         let (lower, upper) = self.bytes.split_at(self.lower_bytes);
+        if !batch.reaches(lower, Some(upper)) {
+            return None;
+        }
         let keys = &batch.keys;
         let start = keys.search(0..keys.len(), PrefixedBytes::new(lower));
         let end = keys.seek(start..keys.len(), PrefixedBytes::new(upper));

@@ -3,13 +3,16 @@
 //! If all batches are in memory, they are the only *chunk*. Otherwise another thread merges the selected
 //! rows into small batches in memory, one ahead of the operator. These chunks ascend, and each has all
 //! updates of its values. A key may continue in the next chunk, so no key has to fit into memory.
+//!
+//! Batches whose keys lie outside the range of the selection are left out. So if the keys of a view grow
+//! with time, its recent ones need few batches, and neither the disk nor another thread.
 
 use super::batch::{BatchBuilder, span};
 use super::job_queue::JobKind;
 use super::merged::MergedRows;
 use super::resources::{Job, Resources};
 use super::{RowBatch, TraceBatch};
-use crate::data::key::Key;
+use crate::data::key::{Key, KeyRef};
 use crate::data::ordered;
 use crate::data::types::{WideDiff, total};
 use crate::pace::Stall;
@@ -22,6 +25,8 @@ use std::sync::Arc;
 
 /// Chunks double from one block to this many, because some readers need only the first rows.
 const CHUNK_BLOCKS_MAX: usize = 64;
+/// To search so many batches in memory costs less than to make a selection.
+const FEW_BATCHES: usize = 8;
 
 /// The rows that chunks must have. They may have others, too.
 pub enum Selection {
@@ -41,6 +46,25 @@ pub enum Selection {
     ValuesFrom(Key, Row),
 }
 
+impl Selection {
+    /// Whether the batch may have selected rows.
+    fn reaches(&self, batch: &TraceBatch) -> bool {
+        let within = |first: KeyRef<'_>, last: Option<KeyRef<'_>>| {
+            batch.reaches(first.as_bytes(), last.map(KeyRef::as_bytes))
+        };
+        match self {
+            Selection::All => true,
+            Selection::From(key) => within(key.as_ref(), None),
+            Selection::Keys(keys) | Selection::Heads { keys, .. } => (keys.first())
+                .is_some_and(|first| within(first.as_ref(), keys.last().map(Key::as_ref))),
+            Selection::KeysOf(batch) => {
+                (batch.keys.get(0)).is_some_and(|first| within(first, batch.keys.last()))
+            }
+            Selection::ValuesFrom(key, _) => within(key.as_ref(), Some(key.as_ref())),
+        }
+    }
+}
+
 pub enum Chunks {
     InMemory(Vec<RowBatch>),
     /// The job returns its reader unless that was the last chunk.
@@ -49,14 +73,21 @@ pub enum Chunks {
 }
 
 impl Chunks {
-    /// `selection` is called only if some batch is on disk.
+    /// `selection` is not called for few batches in memory.
     pub fn new(
-        batches: Vec<TraceBatch>,
+        mut batches: Vec<TraceBatch>,
         selection: impl FnOnce() -> Selection,
         resources: &Resources,
     ) -> Chunks {
-        if batches.iter().any(TraceBatch::is_on_disk) {
-            return Chunks::fetch(&batches, selection(), resources);
+        if batches.len() > FEW_BATCHES || batches.iter().any(TraceBatch::is_on_disk) {
+            let selection = selection();
+            batches.retain(|batch| selection.reaches(batch));
+            if batches.is_empty() {
+                return Chunks::Done;
+            }
+            if batches.iter().any(TraceBatch::is_on_disk) {
+                return Chunks::fetch(&batches, selection, resources);
+            }
         }
         Chunks::InMemory(
             batches
@@ -256,9 +287,89 @@ impl ChunkPairs {
             let Some(outer) = self.outer.next_chunk()? else {
                 return Ok(None);
             };
-            let keys = || Selection::KeysOf(outer[0].clone());
+            let keys = || match &outer[..] {
+                [batch] => Selection::KeysOf(batch.clone()),
+                _ => Selection::All,
+            };
             let inner = Chunks::new(self.inner.clone(), keys, &self.resources);
             self.current = Some((outer, inner));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::trace::batch::batch_of;
+    use crate::trace::footprint::Footprint;
+    use crate::trace::stored;
+    use parts::{MemoryStore, Store};
+    use repr::Datum;
+
+    fn row(number: i64) -> Row {
+        Row::pack([Datum::Int64(number)])
+    }
+
+    fn key(number: i64) -> Key {
+        Key::new(row(number).as_ref(), &mut vec![])
+    }
+
+    fn in_memory(keys: &[i64]) -> RowBatch {
+        let update = |key: &i64| ((row(*key), Row::empty()), 0, WideDiff::ONE);
+        batch_of(&Vec::from_iter(keys.iter().map(update)), 0, 1)
+    }
+
+    fn on_disk(keys: &[i64]) -> TraceBatch {
+        let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
+        let batches = vec![TraceBatch::Memory(in_memory(keys))];
+        stored::write(&store, batches, span(0, Some(1))).unwrap()
+    }
+
+    #[test]
+    fn a_selection_reaches_a_batch_up_to_its_first_and_last_key() {
+        let batches = [on_disk(&[10, 20]), TraceBatch::Memory(in_memory(&[10, 20]))];
+        let reaches = |selection: Selection| batches.each_ref().map(|of| selection.reaches(of));
+        for (keys, expected) in [
+            (&[][..], false),
+            (&[1, 9], false),
+            (&[1, 10], true),
+            (&[1, 15, 30], true),
+            (&[20, 30], true),
+            (&[21, 30], false),
+        ] {
+            let listed = keys.iter().copied().map(key).collect();
+            assert_eq!(reaches(Selection::Keys(listed)), [expected; 2], "{keys:?}");
+            let of_batch = Selection::KeysOf(in_memory(keys));
+            assert_eq!(reaches(of_batch), [expected; 2], "{keys:?}");
+        }
+        for number in [9, 10, 20, 21] {
+            assert_eq!(reaches(Selection::From(key(number))), [number <= 20; 2]);
+            let values = Selection::ValuesFrom(key(number), Row::empty());
+            assert_eq!(reaches(values), [(10..=20).contains(&number); 2]);
+        }
+    }
+
+    #[test]
+    fn many_batches_in_memory_are_left_out_only_if_no_outer_batch_reaches_them() {
+        let batches = |keys: &[i64]| {
+            let batch = |key: &i64| TraceBatch::Memory(in_memory(&[*key]));
+            Vec::from_iter(keys.iter().map(batch))
+        };
+        let resources = Resources::in_memory(&Footprint::default());
+        let inner = Vec::from_iter(0..=FEW_BATCHES as i64);
+        for (outer, searched) in [(&[3][..], 1), (&[3, 5], inner.len())] {
+            let mut pairs = ChunkPairs::new([batches(outer), batches(&inner)], &resources);
+            let [_, right] = pairs.next_pair().unwrap().unwrap();
+            assert_eq!(right.len(), searched);
+        }
+    }
+
+    #[test]
+    fn keys_beyond_those_on_disk_are_read_without_a_job() {
+        let batches = vec![on_disk(&[10, 20]), TraceBatch::Memory(in_memory(&[30]))];
+        let resources = Resources::in_memory(&Footprint::default());
+        let mut chunks = Chunks::new(batches, || Selection::Keys([key(30)].into()), &resources);
+        let chunk = chunks.next_chunk().unwrap().unwrap();
+        assert_eq!(chunk[0].keys.get(0), Some(key(30).as_ref()));
     }
 }

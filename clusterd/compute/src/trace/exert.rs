@@ -6,8 +6,8 @@
 //! large. That keeps the number of batches small and the number of merges per update low. When the
 //! worker is idle, batches are merged earlier, but not if one is much larger than all newer ones
 //! together, or if those retract little: that would free little memory. Batches with many bytes per
-//! key count as larger while the arrangement only grows, and tiny ones are merged four at a time (see
-//! `spine`).
+//! key, and those that newer keys hardly overlap, count as larger while the arrangement only grows. Tiny
+//! ones are merged four at a time (see `spine`).
 
 /// The rule's constants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -73,6 +73,14 @@ impl TraceBatch {
         self.on_disk().is_some()
     }
 
+    /// Whether the batch may have keys from `start` up to and including `end`. Reads no file.
+    pub fn reaches(&self, start: &[u8], end: Option<&[u8]>) -> bool {
+        match self {
+            TraceBatch::Memory(batch) => batch.reaches(start, end),
+            TraceBatch::Disk(batch) => parts::reaches(batch.run(), start, end),
+        }
+    }
+
     pub fn heap_bytes(&self) -> usize {
         self.in_memory().map_or(0, |batch| batch.heap_bytes())
     }

@@ -17,15 +17,15 @@
 
 mod disk;
 
+use crate::data::key::KeyRef;
 use crate::data::types::T;
 use crate::pace;
-use crate::trace::TraceBatch;
 use crate::trace::budget::{Account, Usage};
 use crate::trace::exert::{Exertion, Urgency};
 use crate::trace::footprint::Footprint;
 use crate::trace::form::Merging;
 use crate::trace::resources::Resources;
-use crate::trace::{BatchReader, BatchSpan};
+use crate::trace::{BatchReader, BatchSpan, RowBatch, TraceBatch};
 use differential_dataflow::logging::Logger;
 use differential_dataflow::trace::implementations::BatchContainer;
 use differential_dataflow::trace::{ExertionLogic, Trace, TraceReader};
@@ -80,6 +80,33 @@ struct Job {
     urgency: Urgency,
 }
 
+/// The layers that follow the one whose merge is being considered.
+#[derive(Default)]
+struct NewerLayers<'a> {
+    updates: usize,
+    retractions: usize,
+    /// The least key of their batches in memory.
+    first_key: Option<KeyRef<'a>>,
+}
+
+impl<'a> NewerLayers<'a> {
+    fn add(&mut self, layer: &'a Layer) {
+        self.updates += layer.len();
+        self.retractions += layer.retractions();
+        let first_keys = layer.in_memory().filter_map(|batch| batch.keys.get(0));
+        self.first_key = first_keys.chain(self.first_key).min();
+    }
+
+    fn only_add(&self) -> bool {
+        only_adds(self.updates, self.retractions)
+    }
+}
+
+/// Whether a merge of these updates with older ones would free hardly any space.
+fn only_adds(updates: usize, retractions: usize) -> bool {
+    retractions * RETRACTED_PART < updates
+}
+
 impl Layer {
     fn len(&self) -> usize {
         match self {
@@ -97,22 +124,26 @@ impl Layer {
 
     /// The newer updates that make a merge due. If they only add rows, it saves searches but no memory.
     /// A key with many bytes of rows costs more to copy than to search, so four such batches of a similar
-    /// size may pile up.
-    fn weight(&self, only_adds: bool) -> usize {
-        let (updates, keys) = (self.len(), || {
-            self.batches()
-                .filter_map(TraceBatch::in_memory)
-                .map(|batch| batch.keys.len())
-                .sum::<usize>()
-        });
-        if only_adds
-            && updates >= TIERED_UPDATES_MIN
-            && self.heap_bytes() >= keys() * WIDE_KEY_BYTES
-        {
+    /// size may pile up. If the newer keys begin near the end of this layer, a merge hardly saves searches
+    /// either, so eight may.
+    fn weight(&self, newer: &NewerLayers<'_>) -> usize {
+        let updates = self.len();
+        if !newer.only_add() || updates < TIERED_UPDATES_MIN {
+            return updates;
+        }
+        let keys: usize = self.in_memory().map(|batch| batch.keys.len()).sum();
+        let precedes = |key| self.in_memory().all(|batch| batch.mostly_precedes(key));
+        if newer.first_key.is_some_and(precedes) {
+            updates * 13 / 2
+        } else if self.heap_bytes() >= keys * WIDE_KEY_BYTES {
             updates * 5 / 2
         } else {
             updates
         }
+    }
+
+    fn in_memory(&self) -> impl Iterator<Item = &RowBatch> {
+        self.batches().filter_map(TraceBatch::in_memory)
     }
 
     fn retractions(&self) -> usize {
@@ -225,7 +256,7 @@ impl RowSpine {
     fn next_job(&self) -> Option<Job> {
         let layers = &self.layers[..self.settled()];
         let mut older = layers.iter().filter(|layer| !layer.is_empty()).count();
-        let (mut newer_updates, mut newer_retractions) = (0, 0);
+        let mut all_newer = NewerLayers::default();
         let (mut count, mut bytes) = (0, 0);
         let mut newer = None;
         let mut idle = None;
@@ -235,12 +266,9 @@ impl RowSpine {
             }
             older -= 1;
             (count, bytes) = (count + 1, bytes + layer.heap_bytes());
-            let only_adds = newer_retractions * RETRACTED_PART < newer_updates;
-            let urgency = match self
-                .exertion
-                .urgency(older, layer.weight(only_adds), newer_updates)
-            {
-                Urgency::WhenIdle if only_adds => Urgency::Never,
+            let weight = layer.weight(&all_newer);
+            let urgency = match self.exertion.urgency(older, weight, all_newer.updates) {
+                Urgency::WhenIdle if all_newer.only_add() => Urgency::Never,
                 _ if count < SMALL_MERGE_LAYERS && bytes < SMALL_MERGE_BYTES => Urgency::Never,
                 urgency => urgency,
             };
@@ -263,8 +291,7 @@ impl RowSpine {
                 Some(job) if job.urgency == Urgency::WhenIdle => idle = idle.or(Some(job)),
                 Some(_) | None => {}
             }
-            newer_updates += layer.len();
-            newer_retractions += layer.retractions();
+            all_newer.add(layer);
             newer = Some((at, is_whole));
         }
         idle
@@ -305,17 +332,21 @@ impl RowSpine {
             .take(1 + NEIGHBOURS_MAX)
             .last()
             .unwrap_or(second);
-        let mut updates: usize = self.layers[oldest..=newest].iter().map(Layer::len).sum();
+        let mut merged = NewerLayers::default();
+        self.layers[oldest..=newest]
+            .iter()
+            .for_each(|layer| merged.add(layer));
         let older = self.layers[..oldest]
             .iter()
             .enumerate()
             .rev()
             .filter(|(_, layer)| !layer.is_empty());
         for (at, layer) in older.take(NEIGHBOURS_MAX) {
-            if layer.weight(true) > updates || matches!(layer, Layer::Merging(_)) {
+            if layer.weight(&merged) > merged.updates || matches!(layer, Layer::Merging(_)) {
                 break;
             }
-            (oldest, updates) = (at, updates + layer.len());
+            oldest = at;
+            merged.add(layer);
         }
         self.merge_layers(oldest, newest)
     }
@@ -576,6 +607,37 @@ mod tests {
         };
         assert_eq!(updates_after(10_000, 2), 10_500);
         assert_eq!(updates_after(500, 3), 9_500);
+    }
+
+    #[test]
+    fn batches_whose_keys_hardly_overlap_are_merged_eight_at_a_time() {
+        const ROWS: i64 = TIERED_UPDATES_MIN as i64;
+        let ascending = [1, 2, 3, 4, 5, 6, 7, 1, 2, 3];
+        let interleaved = [1, 1, 2, 1, 2, 2, 3, 1, 2, 2];
+        // Each batch has every 16th of the keys from its first one on.
+        for (distance, expected) in [(15 * ROWS + 1, ascending), (1, interleaved)] {
+            let resources = Resources::in_memory(&Footprint::default());
+            let mut spine = RowSpine::with_exertion(Exertion::default(), None, &resources);
+            let layers = std::array::from_fn(|time| {
+                let key = |n| Row::pack([Datum::Int64(time as i64 * distance + 16 * n)]);
+                let time = time as T;
+                let update = |n| {
+                    (
+                        (key(n), Row::pack([Datum::Bytes(&[0; 32])])),
+                        time,
+                        WideDiff::ONE,
+                    )
+                };
+                let batch = batch_of(&Vec::from_iter((0..ROWS).map(update)), time, time + 1);
+                spine.insert(TraceBatch::Memory(batch).into());
+                spine.set_physical_compaction(AntichainRef::new(&[time + 1]));
+                while spine.job.is_some() {
+                    spine.work(1_000);
+                }
+                spine.layers.len()
+            });
+            assert_eq!(layers, expected);
+        }
     }
 
     #[test]

@@ -538,12 +538,21 @@ fn writes_among(
     tables: &mut Tables,
     spread: u64,
 ) -> Vec<(u64, Vec<(Row, Diff)>)> {
+    writes_of(random, tables, spread, |random| row_among(random, spread))
+}
+
+fn writes_of(
+    random: &mut Random,
+    tables: &mut Tables,
+    spread: u64,
+    new_row: impl Fn(&mut Random) -> Row,
+) -> Vec<(u64, Vec<(Row, Diff)>)> {
     let mut writes = vec![];
     for (shard, rows) in tables.iter_mut() {
         let mut updates = vec![];
         for _ in 0..random.below(4 * spread) {
             if random.below(3) > 0 || rows.is_empty() {
-                let row = row_among(random, spread);
+                let row = new_row(random);
                 rows.push((row.clone(), 1));
                 updates.push((row, 1));
             } else {

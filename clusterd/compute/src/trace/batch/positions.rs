@@ -2,12 +2,30 @@
 //! batch's order.
 
 use super::SortedBatch;
+use crate::data::key::KeyRef;
 use crate::data::rows::{PrefixedBytes, partition_point};
 use crate::data::types::{T, WideDiff};
 use differential_dataflow::trace::implementations::BatchContainer;
 use std::ops::Range;
 
 impl SortedBatch {
+    /// Whether the batch may have keys from `start` up to and including `end`. Compares only its first
+    /// and its last key.
+    #[inline]
+    pub fn reaches(&self, start: &[u8], end: Option<&[u8]>) -> bool {
+        let order = |at, bound| self.keys.prefixed(at).compare(PrefixedBytes::new(bound));
+        let last = self.keys.len().checked_sub(1);
+        last.is_some_and(|last| order(last, start).is_ge())
+            && end.is_none_or(|end| order(0, end).is_le())
+    }
+
+    /// Whether three quarters of the keys, and half of the values, come before this key.
+    pub fn mostly_precedes(&self, key: KeyRef<'_>) -> bool {
+        let at = self.keys.len() * 3 / 4;
+        self.keys.get(at).is_some_and(|own| own < key)
+            && 2 * self.first_value(at + 1) >= self.vals.len()
+    }
+
     /// The number of a key's first value. For the number after the last key, that of all values.
     #[inline]
     pub fn first_value(&self, key: usize) -> usize {

@@ -2,15 +2,18 @@
 //!
 //! Other threads write, merge and load them. Until such a job is done, readers get its inputs. A batch
 //! is merged with all newer ones when these together have become several times as large, or when much of
-//! the trace would cancel out.
+//! the trace would cancel out. Batches whose keys hardly overlap wait longer: their merge would spare
+//! readers no search.
 
+use super::only_adds;
 use crate::data::types::T;
 use crate::pace;
 use crate::trace::BatchReader;
+use crate::trace::TraceBatch;
 use crate::trace::budget::Account;
 use crate::trace::job_queue::JobKind;
 use crate::trace::resources::{Job, Resources};
-use crate::trace::{TraceBatch, stored};
+use crate::trace::stored::{self, StoredBatch};
 use differential_dataflow::trace::Description;
 use fault_injection::Bug;
 use timely::progress::Antichain;
@@ -20,6 +23,10 @@ const CANCELLING_PART: usize = 5;
 /// A batch is merged when the newer ones have this many times its updates. A greater factor writes less,
 /// and leaves more batches to search, though their filters spare most reads.
 const NEWER_FACTOR: usize = 3;
+/// The same for batches whose keys hardly overlap.
+const APART_FACTOR: usize = 15;
+/// Batches below this fraction of a part on average do not wait that long, to limit the number of files.
+const SMALL_BATCH_PART: usize = 16;
 
 pub struct DiskLayers {
     /// Ordered from oldest to newest.
@@ -27,6 +34,8 @@ pub struct DiskLayers {
     /// Reads all layers back into memory.
     loading: Option<Job<TraceBatch>>,
     bytes: u64,
+    /// The result of `due_tier`, which every activation of the operator asks for.
+    tier: Option<usize>,
     resources: Resources,
 }
 
@@ -51,6 +60,7 @@ impl DiskLayers {
             layers: vec![],
             loading: None,
             bytes: 0,
+            tier: None,
             resources: resources.clone(),
         }
     }
@@ -96,7 +106,7 @@ impl DiskLayers {
                 self.write(batches.to_vec(), since);
             }
         }
-        self.measure();
+        self.note_change();
     }
 
     pub fn next_step(&self, since: &Antichain<T>, account: &Account) -> Option<DiskStep> {
@@ -107,22 +117,27 @@ impl DiskLayers {
         if self.layers.is_empty() || self.loading.is_some() {
             return None;
         }
-        let busy = self.layers.iter().rposition(|layer| layer.job.is_some());
-        if busy.is_none() && account.may_load(self.sum(TraceBatch::loaded_bytes)) {
+        let is_idle = self.layers.iter().all(|layer| layer.job.is_none());
+        if is_idle && account.may_load(self.sum(TraceBatch::loaded_bytes)) {
             return Some(DiskStep::Load);
         }
-        if busy.is_none() && self.is_worth_merging(self.cancellable(since)) {
+        if is_idle && self.is_worth_merging(self.cancellable(since)) {
             return Some(DiskStep::Merge(0));
         }
-        let (mut newer_updates, mut first) = (None, None);
-        for at in (busy.map_or(0, |busy| busy + 1)..self.layers.len()).rev() {
-            let updates = self.layers[at].batches[0].len();
-            if Some(updates * NEWER_FACTOR) <= newer_updates {
-                first = Some(at);
-            }
-            *newer_updates.get_or_insert(0) += updates;
-        }
-        first.map(DiskStep::Merge)
+        self.tier.map(DiskStep::Merge)
+    }
+
+    /// The first of the newest layers that should be merged because of their sizes.
+    fn due_tier(&self) -> Option<usize> {
+        let busy = self.layers.iter().rposition(|layer| layer.job.is_some());
+        let updates = |at: usize| self.layers[at].batches[0].len();
+        let idle = busy.map_or(0, |busy| busy + 1)..self.layers.len();
+        let mut newer_updates: usize = idle.clone().map(updates).sum();
+        (idle.start..idle.end.saturating_sub(1)).find(|at| {
+            newer_updates -= updates(*at);
+            updates(*at) * APART_FACTOR <= newer_updates
+                || updates(*at) * NEWER_FACTOR <= newer_updates && !are_apart(&self.layers[*at..])
+        })
     }
 
     /// The pairs of updates that a merge at `since` could cancel, and that no merge has tried to.
@@ -146,6 +161,7 @@ impl DiskLayers {
                     .flat_map(|layer| layer.batches)
                     .collect();
                 self.write(batches, since);
+                self.note_change();
             }
             DiskStep::Load => {
                 let batches: Vec<_> = self.batches().cloned().collect();
@@ -177,14 +193,26 @@ impl DiskLayers {
             }
         }
         let loaded = result_of(&mut self.loading).inspect(|_| self.layers.clear());
-        self.measure();
+        self.note_change();
         loaded
     }
 
-    fn measure(&mut self) {
+    /// Must follow each change of the layers.
+    fn note_change(&mut self) {
         let on_disk = self.batches().filter_map(TraceBatch::on_disk);
         self.bytes = on_disk.map(|batch| batch.run().bytes()).sum();
+        self.tier = self.due_tier();
     }
+}
+
+/// Whether these layers on disk only add rows, and a search meets few of their parts.
+fn are_apart(layers: &[Layer]) -> bool {
+    let batches = || layers.iter().filter_map(|layer| layer.batches[0].on_disk());
+    let sum = |figure: fn(&StoredBatch) -> usize| batches().map(figure).sum::<usize>();
+    only_adds(sum(StoredBatch::len), sum(StoredBatch::retractions))
+        && sum(|batch| batch.run().bytes() as usize) * SMALL_BATCH_PART
+            >= sum(|batch| batch.store().sizes().part_bytes)
+        && parts::overlap(batches().map(StoredBatch::run)) <= NEWER_FACTOR.min(layers.len() / 2)
 }
 
 /// An estimate of the pairs of opposite updates of which one is among the newer batches. Either sign

@@ -82,6 +82,11 @@ impl TestDisk {
             .sum()
     }
 
+    fn parts_in_use(&self) -> usize {
+        let parts = self.parts.lock().unwrap();
+        parts.iter().filter(|part| part.strong_count() > 0).count()
+    }
+
     fn is_in_use(&self) -> bool {
         self.entries() > 0
     }
@@ -163,12 +168,17 @@ impl Scenario {
     /// Returns the time of the last commit.
     fn write(&mut self, commits: u64) -> u64 {
         for _ in 0..commits {
-            let ts = self
-                .engine
-                .commit(random_writes(&mut self.random, &mut self.tables));
-            self.history.insert(ts, self.tables.clone());
+            let writes = random_writes(&mut self.random, &mut self.tables);
+            self.commit(writes);
         }
         self.engine.upper() - 1
+    }
+
+    /// `tables` must have these writes already.
+    fn commit(&mut self, writes: Vec<(u64, Vec<(Row, Diff)>)>) -> u64 {
+        let ts = self.engine.commit(writes);
+        self.history.insert(ts, self.tables.clone());
+        ts
     }
 
     fn check(&mut self, ts: u64) {
@@ -230,6 +240,25 @@ pub fn state_on_disk_gives_the_same_rows_at_every_time() {
     );
 }
 
+/// Most batches lie outside the range of a change, and a few end just within it.
+#[test]
+fn growing_keys_give_the_same_rows() {
+    for (seed, plan) in (1..).zip(plans()) {
+        let mut scenario = Scenario::start(plan, seed);
+        for round in 1..=10 {
+            let row = |random: &mut Random| {
+                Row::pack(random_row(random).iter().map(|datum| match datum {
+                    Datum::Int64(number) => Datum::Int64(number + 2 * round),
+                    other => other,
+                }))
+            };
+            let writes = writes_of(&mut scenario.random, &mut scenario.tables, 1, row);
+            let ts = scenario.commit(writes);
+            scenario.check(ts);
+        }
+    }
+}
+
 #[test]
 fn state_returns_to_memory_when_there_is_room() {
     let mut scenario = Scenario::of_join();
@@ -282,6 +311,35 @@ fn deleted_rows_leave_the_files_of_a_temporal_filter() {
         wait_until("the filter and the result have each row once", || {
             disk.entries() == 2 * left && storage.used_bytes() == 0
         });
+    }
+}
+
+#[test]
+fn batches_whose_keys_hardly_overlap_are_merged_later() {
+    const ROWS: i64 = 50;
+    // Each commit has every 16th of the keys from its first one on.
+    for (distance, merged_at) in [(16 * ROWS - 47, 16), (1, 4)] {
+        let disk = TestDisk::default();
+        let storage = disk.storage();
+        let mut engine = replica_on(&storage, (1, 1));
+        let sources = vec![(1, source(1, Mfp::identity(1)))];
+        engine.create(dataflow(100, sources, get(1), 1, &[0]), engine.upper() - 1);
+        for commits in 1..=merged_at {
+            let row = |n| {
+                (
+                    Row::pack([Datum::Int64(1000 + commits * distance + 16 * n)]),
+                    1,
+                )
+            };
+            let ts = engine.commit(vec![(1, (0..ROWS).map(row).collect())]);
+            engine.wait_for(100, ts);
+            wait_until("each row is on disk once, in the expected parts", || {
+                let has_merged = disk.parts_in_use() < commits as usize;
+                disk.entries() == (commits * ROWS) as u64
+                    && storage.used_bytes() == 0
+                    && has_merged == (commits == merged_at)
+            });
+        }
     }
 }
 
