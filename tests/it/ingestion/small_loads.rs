@@ -248,7 +248,11 @@ fn the_shares_of_clusters_are_shown() {
                 ))
                 .copied()
         };
-        assert!(logged("bulk") > Some(3e6));
+        // The statistics are sampled, and the last sample may have seen only some of the chunks.
+        until("all chunks are counted", async || {
+            logged("bulk") > Some(3e6)
+        })
+        .await;
         all(&sql, &["drop cluster bulk"]).await;
         until("the metric is gone", async || logged("bulk").is_none()).await;
     });
