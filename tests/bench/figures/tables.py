@@ -205,9 +205,9 @@ TABLES = [
         ["what", "speed"],
         [
             Row("TPC-H, geometric mean", "analytics", [Figure(inverse(phrase("mean of the ratios #x")), RATIO)]),
-            Row("TPC-H, slowest query", "analytics", [Figure(inverse(extreme(max, r"q\d", 3)), RATIO)]),
+            Row("TPC-H, worst ratio", "analytics", [Figure(inverse(extreme(max, r"q\d", 3)), RATIO)]),
             Row("ORMs, geometric mean", "reads", [Figure(inverse(cell("geometric mean", 3)), RATIO)]),
-            Row("ORMs, slowest statement", "reads", [Figure(inverse(extreme(max, RECORDED, 3)), RATIO)]),
+            Row("ORMs, worst ratio", "reads", [Figure(inverse(extreme(max, RECORDED, 3)), RATIO)]),
         ],
     ),
     compared(
@@ -216,8 +216,12 @@ TABLES = [
         [
             connect("a source's first copy, against `pg_dump` into `psql`", r"first copy of \d+ rows"),
             rates("changed rows, against a logical subscriber", "connect", cell("changed", 2), cell("changed", 1)),
-            times("upstream commit until visible, against the commit", "connect", cell("p50", 2), cell("p50", 1)),
-            Row("until a sink has written it", "connect", [Figure(cell("from an up", 2, "p50 #"), " ms"), None, None]),
+            times("commit until visible, against the commit alone", "connect", cell("p50", 2), cell("p50", 1)),
+            Row(
+                "commit until a sink writes it back",
+                "connect",
+                [Figure(cell("from an up", 2, "p50 #"), " ms"), None, None],
+            ),
         ],
     ),
     compared(
@@ -268,8 +272,8 @@ class Headline:
 
 HEADLINES = [
     Headline("UPDATE until a view shows it", "PostgreSQL's REFRESH", "transactions: UPDATE, until a view shows it"),
-    Headline("Nexmark in batches, engine only", "Feldera", "nexmark: geometric mean", 1),
-    Headline("TPC-H, each query once", "PostgreSQL", "queries: TPC-H, geometric mean", 0),
+    Headline("Nexmark in batches, compute only", "Feldera", "nexmark: geometric mean", 1),
+    Headline("TPC-H at scale 0.1, no views", "PostgreSQL", "queries: TPC-H, geometric mean", 0),
     Headline("lookups in a view, 128 clients", "PostgreSQL", "transactions: prepared lookups, 128 clients"),
     Headline("pgbench, one node", "PostgreSQL", "transactions: pgbench, scale 10"),
     Headline("pgbench, three nodes 1 ms apart", "replicated PostgreSQL", "standbys: pgbench, 18 clients, spread"),
