@@ -244,9 +244,10 @@ impl Server {
         let started = Instant::now();
         loop {
             if let Ok(Some(status)) = self.child.try_wait() {
+                self.wait_for_end_of_output();
                 return Err(StartError::Exited {
                     status,
-                    output: self.settled_output(),
+                    output: self.output(),
                 });
             }
             if matches!(http_get(self.launch.http_addr, "/readyz"), Ok((200, _))) {
@@ -279,16 +280,19 @@ impl Server {
         status
     }
 
-    /// Waits for the process to end by itself.
+    /// Waits for the process to end by itself. Afterwards [`Server::output`] has its last lines.
     pub fn wait_exit(&mut self, within: Duration) -> Option<ExitStatus> {
         let started = Instant::now();
-        while started.elapsed() < within {
+        loop {
             if let Ok(Some(status)) = self.child.try_wait() {
+                self.wait_for_end_of_output();
                 return Some(status);
+            }
+            if started.elapsed() >= within {
+                return None;
             }
             std::thread::sleep(POLL);
         }
-        None
     }
 
     /// Sends a signal to the process.
@@ -437,8 +441,8 @@ impl Server {
         process::peak_bytes(self.pid())
     }
 
-    /// The output of a process that has ended: waits until both pipes are at their end.
-    fn settled_output(&self) -> String {
+    /// Waits until both pipes of a process that has ended are read to their end.
+    fn wait_for_end_of_output(&self) {
         let started = Instant::now();
         let mut guard = self.output.text.lock().expect("output lock");
         while guard.1 < 2 && started.elapsed() < Duration::from_secs(5) {
@@ -449,7 +453,6 @@ impl Server {
                 .expect("output lock")
                 .0;
         }
-        guard.0.clone()
     }
 }
 

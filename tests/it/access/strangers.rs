@@ -10,7 +10,7 @@ use tokio_postgres::NoTls;
 
 use crate::support::mesh::{form, sessions};
 use crate::support::node::{Node, run};
-use crate::support::wait::said;
+use crate::support::wait::{said, until};
 
 /// Logs in from this address, and returns the SQLSTATE of the refusal if there is one.
 async fn enter_from(source: [u8; 4], at: SocketAddr, password: &str) -> Result<(), String> {
@@ -71,6 +71,11 @@ fn names_of_strangers_neither_fill_nor_forge_the_log() {
         said(&node.server, "there is no such role");
         let wrong = node.server.target().connect_as("clusterd", Some("y")).await;
         assert!(wrong.is_err());
+        until("the lines have come through the pipe", async || {
+            let output = node.server.output();
+            output[before..].matches("a login failed").count() >= 8
+        })
+        .await;
         let output = node.server.output();
         let lines: Vec<&str> = output[before..].lines().collect();
         assert!(!lines.iter().any(|line| line.starts_with("ERROR forged")));

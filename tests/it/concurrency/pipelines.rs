@@ -12,6 +12,7 @@ use crate::concurrency::locks::{SOON, waiting};
 use crate::concurrency::write_locks::must;
 use crate::support::mesh::form;
 use crate::support::node::{Node, binary, column, patient, run};
+use crate::support::wait::soon;
 
 const TABLE: &str = "create table t (k int primary key, v int check (v >= 0)); \
                      insert into t select k, 0 from generate_series(1, 100) k";
@@ -152,7 +153,8 @@ fn a_pipeline_that_meets_a_lock_or_an_error_answers_each_message_once() {
         assert_eq!(summary(&raw.until(b'Z').expect("an answer")).1, ["57014"]);
         must(&holder, "rollback").await;
         assert_eq!(column(&holder, "select sum(v) from t").await, "15");
-        assert_eq!(column(&holder, "select count(*) from pg_locks").await, "0");
+        // A follower does not wait until the leader has heard of a release.
+        soon(&holder, "select count(*) from pg_locks", "0").await;
     });
 }
 

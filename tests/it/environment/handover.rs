@@ -338,12 +338,17 @@ fn a_node_that_has_just_joined_is_drained_and_removed_before_the_statement_ends(
         let members = "select count(*) from mz_internal.mz_groups where members::text like '%4%'";
         for place in 0..3 {
             let here = mesh.sql(place).await.expect("a session");
-            assert_eq!(column(&here, members).await, "0");
+            // The statement waits for the groups' leaders. Their followers may hear of it later.
+            let led = format!("{members} and leader = {}", mesh.id(place));
+            assert_eq!(column(&here, &led).await, "0");
         }
         fourth.kill9();
         mesh.0.node_mut(2).kill9();
         must(&sql, "insert into t values (1)").await;
         assert_eq!(column(&sql, "select n from m").await, "1");
+        for place in 0..2 {
+            soon(&mesh.sql(place).await.expect("a session"), members, "0").await;
+        }
         // Once more it is removed already, and counts nowhere.
         assert_eq!(sql.state("drop node 4").await, "42704");
     });

@@ -207,12 +207,13 @@ fn a_read_names_the_view_that_it_waits_for() {
                 tokio::join!(reader.state("table slow"), soon(&sql, &cancel, "t")).0,
                 "57014"
             );
-            let lags = column(
-                &sql,
-                "select lag_seconds > 0 from mz_internal.mz_object_lag",
-            )
-            .await;
-            assert_eq!(lags, if before == 1 { "t" } else { "NULL" });
+            let lags = "select lag_seconds > 0 from mz_internal.mz_object_lag";
+            if before == 1 {
+                // A frontier that has just advanced counts as current until the next sample.
+                soon(&sql, lags, "t").await;
+            } else {
+                assert_eq!(column(&sql, lags).await, "NULL");
+            }
         });
     }
 }

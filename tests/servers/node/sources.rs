@@ -250,8 +250,13 @@ fn a_source_shows_what_it_does() {
             measured(),
             names(include_str!("../../../docs/reference/metrics.md"), '`')
         );
+        // The rate may still be that of the first copy, and the counter is sampled.
+        let rows = "clusterd_source_rows_total{source=\"clusterd.public.shop\"}";
+        until("an update is counted", async || {
+            node.server.metrics().expect("metrics")[rows] > 3000.0
+        })
+        .await;
         let metrics = node.server.metrics().expect("metrics");
-        assert!(metrics["clusterd_source_rows_total{source=\"clusterd.public.shop\"}"] > 3000.0);
         assert_eq!(
             metrics["clusterd_source_status{source=\"clusterd.public.shop\",status=\"running\"}"],
             1.0
