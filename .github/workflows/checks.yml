@@ -6,10 +6,14 @@ on:
 permissions:
   contents: read
 jobs:
-  gate:
+  linux:
+    strategy:
+      fail-fast: false
+      matrix:
+        command: [.ci/run, .ci/run build sim slow]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
-    # The gate installs Debian's packages, and its tests mount file systems.
+    # The checks install Debian's packages, and their tests mount file systems.
     container:
       image: rust:1-bookworm
       options: --privileged --init
@@ -19,7 +23,7 @@ jobs:
         with:
           init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run
+      - run: ${{ matrix.command }}
   macos:
     runs-on: macos-15
     timeout-minutes: 90
