@@ -272,7 +272,7 @@ class Headline:
 
 HEADLINES = [
     Headline("UPDATE until a view shows it", "PostgreSQL's REFRESH", "transactions: UPDATE, until a view shows it"),
-    Headline("Nexmark in batches, compute only", "Feldera", "nexmark: geometric mean", 1),
+    Headline("Nexmark in batches, engine only", "Feldera", "nexmark: geometric mean", 1),
     Headline("TPC-H at scale 0.1, no views", "PostgreSQL", "queries: TPC-H, geometric mean", 0),
     Headline("lookups in a view, 128 clients", "PostgreSQL", "transactions: prepared lookups, 128 clients"),
     Headline("pgbench, one node", "PostgreSQL", "transactions: pgbench, scale 10"),
