@@ -13,6 +13,8 @@ use crate::support::mesh::{form, sessions};
 use crate::support::node::{Node, binary, column, refusal, run};
 
 const SECRET: &str = "Geheim-4711 ü";
+/// The part of [`SECRET`] that no escaping changes. Its digits alone also occur in the log's timestamps.
+const SECRET_ASCII: &str = "Geheim-4711";
 /// A session ends when its node hears of the change.
 const SOON: Duration = Duration::from_secs(30);
 
@@ -76,12 +78,12 @@ fn from_the_first_password_on_everybody_needs_one() {
 
         // Nothing that others can read has the password.
         let seen = "select string_agg(query, '') from pg_stat_activity";
-        assert!(!column(&sql, seen).await.contains("4711"));
-        assert!(!node.server.output().contains("4711"));
+        assert!(!column(&sql, seen).await.contains(SECRET_ASCII));
+        assert!(!node.server.output().contains(SECRET_ASCII));
         let stored = "select left(rolpassword, 14) from pg_authid where rolname = 'clusterd'";
         assert_eq!(column(&sql, stored).await, "SCRAM-SHA-256$");
         let files = std::process::Command::new("grep")
-            .args(["-ral", "Geheim-4711"])
+            .args(["-ral", SECRET_ASCII])
             .arg(node.server.data_dir())
             .output()
             .expect("grep");
