@@ -16,6 +16,7 @@ pub mod footprint;
 mod form;
 mod job_queue;
 pub mod key_reader;
+mod located_keys;
 pub mod merged;
 pub mod registry;
 pub mod resources;

@@ -222,6 +222,11 @@ impl<'a> PrefixedBytes<'a> {
         PrefixedBytes { prefix, bytes }
     }
 
+    #[inline]
+    pub fn bytes(self) -> &'a [u8] {
+        self.bytes
+    }
+
     #[inline(always)]
     pub fn compare(self, other: PrefixedBytes<'_>) -> Ordering {
         let (len, other_len) = (self.bytes.len(), other.bytes.len());

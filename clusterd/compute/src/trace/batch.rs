@@ -3,6 +3,7 @@
 
 mod buffer;
 mod builder;
+mod filter;
 mod merge;
 mod positions;
 mod runs;
@@ -20,6 +21,8 @@ pub use builder::{BatchBuilder, span};
 use differential_dataflow::consolidation::consolidate;
 use differential_dataflow::trace::implementations::BatchContainer;
 use differential_dataflow::trace::{Cursor, Description};
+use filter::KeyFilter;
+pub use filter::KeyHash;
 pub use merge::{Combiner, NewCombiner, SortedMerger};
 use repr::{Row, RowRef};
 pub use runs::RunMerger;
@@ -36,6 +39,10 @@ pub struct SortedBatch {
     description: Description<T>,
     /// About how many values readers have passed over because their updates cancel out.
     skipped: AtomicUsize,
+    /// Only the result of a merge has one, if its inputs have had many `lookups`.
+    filter: Option<KeyFilter>,
+    /// The number of keys for which operators have searched the batch (see `located_keys`).
+    lookups: AtomicUsize,
 }
 
 /// A time and a difference.
@@ -146,6 +153,7 @@ struct Parts {
     val_ends: Ends,
     vals: RowContainer,
     updates: Updates,
+    filter: Option<KeyFilter>,
 }
 
 impl SortedBatch {
@@ -248,7 +256,8 @@ impl Parts {
 
     fn heap_bytes(&self) -> usize {
         let rows = self.keys.heap_bytes() + self.vals.heap_bytes();
-        rows + self.val_ends.heap_bytes() + self.updates.heap_bytes()
+        let filter = self.filter.as_ref().map_or(0, KeyFilter::heap_bytes);
+        rows + self.val_ends.heap_bytes() + self.updates.heap_bytes() + filter
     }
 }
 
@@ -256,7 +265,8 @@ impl SortedBatch {
     /// Bytes that the batch occupies.
     pub fn heap_bytes(&self) -> usize {
         let rows = self.keys.heap_bytes() + self.vals.heap_bytes();
-        rows + self.val_ends.heap_bytes() + self.updates.heap_bytes()
+        let filter = self.filter.as_ref().map_or(0, KeyFilter::heap_bytes);
+        rows + self.val_ends.heap_bytes() + self.updates.heap_bytes() + filter
     }
 
     fn new(parts: Parts, description: Description<T>) -> Self {
@@ -265,11 +275,14 @@ impl SortedBatch {
             val_ends,
             vals,
             mut updates,
+            filter,
         } = parts;
         trim(&mut updates.times);
         trim(&mut updates.diffs);
         assert_eq!(keys.len(), val_ends.len(), "every key has values");
         assert_eq!(vals.len(), updates.ends.len(), "every value has updates");
+        // A filter is sized for the keys of a merge's inputs, of which few may be left.
+        let filter = filter.filter(|filter| filter.heap_bytes() < keys.heap_bytes());
         SortedBatch {
             keys,
             val_ends,
@@ -277,6 +290,8 @@ impl SortedBatch {
             updates,
             description,
             skipped: AtomicUsize::new(0),
+            filter,
+            lookups: AtomicUsize::new(0),
         }
     }
 
@@ -286,6 +301,19 @@ impl SortedBatch {
 
     pub fn skipped(&self) -> usize {
         self.skipped.load(Ordering::Relaxed)
+    }
+
+    /// Counts searches for so many keys.
+    pub fn note_lookups(&self, keys: usize) {
+        self.lookups.fetch_add(keys, Ordering::Relaxed);
+    }
+
+    fn lookups(&self) -> usize {
+        self.lookups.load(Ordering::Relaxed)
+    }
+
+    pub fn filter(&self) -> Option<&KeyFilter> {
+        self.filter.as_ref()
     }
 }
 

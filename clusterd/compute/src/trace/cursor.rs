@@ -4,6 +4,7 @@
 //! that have it, and merges only their values. Most keys are in one batch, and need no comparison of values.
 
 use super::RowBatch;
+use super::located_keys::LocatedKeys;
 use crate::data::key::KeyRef;
 use crate::data::rows::{KeyContainer, PrefixedBytes, RowContainer};
 use crate::data::types::{T, WideDiff};
@@ -24,45 +25,6 @@ pub struct MergingCursor {
     /// For `open_listed`: the indexes in the list of the keys in `located`.
     listed: Range<usize>,
     located: LocatedKeys,
-}
-
-/// The places of some keys in those batches in which they lie far apart, with the numbers of the batches.
-#[derive(Default)]
-pub struct LocatedKeys(Vec<(usize, Vec<usize>)>);
-
-impl LocatedKeys {
-    /// Fewer searches hardly overlap.
-    const KEYS_MIN: usize = 4;
-    /// Keys that are closer together are found sooner one after the other.
-    const DISTANCE_MIN: usize = 8;
-
-    /// The keys must ascend.
-    pub fn new<'a>(batches: &[RowBatch], keys: impl Iterator<Item = KeyRef<'a>>) -> LocatedKeys {
-        let keys = keys.map(|key| PrefixedBytes::new(key.as_bytes()));
-        let keys = SmallVec::<_, { Self::KEYS_MIN }>::from_iter(keys);
-        if keys.len() < Self::KEYS_MIN {
-            return LocatedKeys::default();
-        }
-        let is_sparse = |range: &Range<usize>| range.len() >= Self::DISTANCE_MIN * keys.len();
-        let locate = |(number, batch): (usize, &RowBatch)| {
-            let all = Some(0..batch.keys.len()).filter(is_sparse)?;
-            let mut ends = [0; 2];
-            (batch.keys).search_each(all, &[keys[0], keys[keys.len() - 1]], &mut ends);
-            let range = Some(ends[0]..ends[1]).filter(is_sparse)?;
-            let mut places = vec![0; keys.len()];
-            batch.keys.search_each(range, &keys, &mut places);
-            Some((number, places))
-        };
-        LocatedKeys(batches.iter().enumerate().filter_map(locate).collect())
-    }
-
-    /// Moves the position in each batch up to that of a key.
-    #[inline]
-    fn raise(&self, positions: &mut [usize], number: usize) {
-        for (batch, places) in &self.0 {
-            positions[*batch] = places[number].max(positions[*batch]);
-        }
-    }
 }
 
 struct OpenKey {
@@ -119,7 +81,7 @@ impl MergingCursor {
     }
 
     /// As `open_from`, for a key of a list whose next keys will be opened, too. Each call must get the
-    /// same list.
+    /// same list, and only the values of listed keys may be read (see [`LocatedKeys::new`]).
     #[inline]
     pub fn open_listed(&mut self, batches: &[RowBatch], list: &KeyContainer, index: usize) {
         const LOCATED_KEYS: usize = 128;

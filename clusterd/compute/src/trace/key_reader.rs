@@ -2,7 +2,8 @@
 
 use super::RowBatch;
 use super::chunks::Chunks;
-use super::cursor::{LocatedKeys, MergingCursor};
+use super::cursor::MergingCursor;
+use super::located_keys::LocatedKeys;
 use crate::data::key::KeyRef;
 use crate::data::ordered;
 use crate::data::rows::{PrefixedBytes, partition_point};
@@ -35,7 +36,7 @@ impl KeyReader {
     }
 
     /// Before any read: searches batches in memory for all keys that will be read, which is faster than
-    /// for one after the other. The keys must ascend.
+    /// for one after the other. The keys must ascend, and no others may be read.
     pub fn locate<'a>(&mut self, keys: impl Iterator<Item = KeyRef<'a>>) {
         if let Chunks::InMemory(_) = self.chunks
             && self.next_chunk() == Ok(true)

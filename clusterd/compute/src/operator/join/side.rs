@@ -63,8 +63,8 @@ impl<'a> SideReader<'a> {
         self.cursor.open_next(self.batches);
     }
 
-    /// Moves on to the other side's key, which must be greater than the current one, or else to its
-    /// successor.
+    /// Moves on to the other side's key, which must be greater than the current one, or else to a later
+    /// key. It skips no key that both sides have.
     #[inline]
     pub fn seek_key_of(&mut self, other: &SideReader<'_>) {
         if let ([batch], Some(index)) = (other.batches, other.cursor.key_index()) {

@@ -9,7 +9,7 @@
 //!     4 5 6 7
 //! ```
 
-use super::{Extent, Parts, PendingColumns, SortedBatch};
+use super::{Extent, KeyFilter, KeyHash, Parts, PendingColumns, SortedBatch};
 use crate::data::key::KeyRef;
 use crate::data::rows::{Container, Item, PrefixedBytes, partition_point};
 use crate::data::types::{T, WideDiff};
@@ -23,6 +23,8 @@ const PIECE_VALUES: usize = 1 << 10;
 const PIECE_BYTES: usize = 1 << 17;
 /// Fewer values are quicker to copy one by one.
 const BULK_VALUES_MIN: usize = 4;
+/// A search of a batch takes about as long as adding this many keys to a filter.
+const FILTERED_KEYS_PER_LOOKUP: usize = 16;
 
 /// Replaces the values that a key has at one time by a single value with the same effect.
 pub trait Combiner {
@@ -63,7 +65,13 @@ impl SortedMerger {
             .map(|input| Extent::of(input))
             .fold(Extent::default(), Extent::and);
         let bytes_each = (extent.key_bytes + extent.val_bytes) / extent.vals.max(1) + 1;
-        let mut parts = Parts::default();
+        // The result will probably be searched as often as its most searched input.
+        let lookups = inputs.iter().map(|input| input.lookups()).max();
+        let filter_pays = lookups.unwrap_or(0) > extent.keys / FILTERED_KEYS_PER_LOOKUP;
+        let mut parts = Parts {
+            filter: filter_pays.then(|| KeyFilter::new(extent.keys)),
+            ..Parts::default()
+        };
         SortedMerger {
             positions: vec![Position::default(); inputs.len()],
             wanted: PendingColumns::new(extent, &mut parts),
@@ -92,11 +100,25 @@ impl SortedMerger {
 
     /// Merges a piece of at most about so many updates; returns whether it was the last.
     pub fn work(&mut self, inputs: &[&SortedBatch], updates_max: usize) -> bool {
-        if self.wanted.get(&mut self.parts) {
+        if self.wanted.get(&mut self.parts)
+            || !self.parts.filter.as_mut().is_none_or(KeyFilter::prepare)
+        {
             // An allocation is enough work for this call.
             return false;
         }
-        let mut fuel = updates_max.min(self.piece_values);
+        let first_key = self.parts.keys.len();
+        let is_done = self.merge_keys(inputs, updates_max.min(self.piece_values));
+        let Parts { keys, filter, .. } = &mut self.parts;
+        if let Some(filter) = filter {
+            for at in first_key..keys.len() {
+                filter.insert(KeyHash::new(keys.index(at).as_bytes()));
+            }
+        }
+        is_done
+    }
+
+    /// Merges keys until the fuel is used up. Returns whether those were all.
+    fn merge_keys(&mut self, inputs: &[&SortedBatch], mut fuel: usize) -> bool {
         let (mut keys, mut values, mut tied) = (Heads::default(), Heads::default(), vec![]);
         for (input, (batch, at)) in inputs.iter().zip(&self.positions).enumerate() {
             keys.insert(input, &batch.keys, at.key..batch.keys.len());
@@ -248,6 +270,7 @@ impl SortedMerger {
             val_ends,
             vals,
             updates,
+            ..
         } = &mut self.parts;
         if let Some((combiner, time)) = &mut self.combiner
             && let Some(value) = combiner.finish()
