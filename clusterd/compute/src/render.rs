@@ -46,6 +46,9 @@ use timely::dataflow::operators::CapabilitySet;
 use timely::progress::Antichain;
 use timely::worker::Worker;
 
+/// A binding with more streams of errors concatenates them. Small views have fewer, and so need no operator for it.
+const BINDING_ERROR_STREAMS_MAX: usize = 4;
+
 /// Why a plan cannot be rendered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RenderError {
@@ -472,10 +475,10 @@ impl<'s> Context<'s> {
         Ok(bundle)
     }
 
-    /// The errors of a binding are one stream. Otherwise their number could double with each nested binding.
+    /// A binding has few streams of errors. Otherwise their number could double with each nested binding.
     fn render_binding(&mut self, node: &Node) -> Result<Bundle<'s>, RenderError> {
         let mut bundle = self.render(node)?;
-        if bundle.errs.len() > 1 {
+        if bundle.errs.len() > BINDING_ERROR_STREAMS_MAX {
             bundle.errs = vec![union(self.scope, bundle.errs)];
         }
         Ok(bundle)

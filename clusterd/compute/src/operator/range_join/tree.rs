@@ -32,6 +32,7 @@ use crate::data::types::WideDiff;
 use crate::pace;
 use plan::lir::RangeJoin;
 use repr::Datum;
+use repr::short_bytes::are_equal;
 use repr::{Row, RowPacker, RowRef};
 use std::cmp::Ordering;
 
@@ -200,19 +201,19 @@ impl Order {
 
     /// Compares items with `target` in the order of the tree.
     fn against(self, target: &Item) -> impl Fn(&Item) -> Ordering {
-        let (first, payload) = (target.operands.as_ref(), target.payload.as_ref());
+        let first = target.operands.as_ref();
+        let payload = PrefixedBytes::new(target.payload.as_bytes());
         #[inline(always)]
         move |item| {
             let operands = item.operands.as_ref();
-            match self.width(0, operands, first) {
-                Ordering::Equal => {
-                    let [own, other] = [item.payload.as_bytes(), payload.as_bytes()];
-                    PrefixedBytes::new(own)
-                        .compare(PrefixedBytes::new(other))
-                        .then_with(|| operands.cmp(&first))
-                }
-                order => order,
+            let by_payload = || PrefixedBytes::new(item.payload.as_bytes()).compare(payload);
+            // Many items may have the same operands, such as a small count. Those need no decoding.
+            if are_equal(operands.as_bytes(), first.as_bytes()) {
+                return by_payload();
             }
+            self.width(0, operands, first)
+                .then_with(by_payload)
+                .then_with(|| operands.cmp(&first))
         }
     }
 }
