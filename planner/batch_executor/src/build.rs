@@ -105,8 +105,18 @@ impl<'q> Query<'q> {
                 limit,
                 offset,
             } => {
-                let rows = self.first_or_all(input, self.planner.top_k_demand(plan), only)?;
+                let first = self.planner.top_k_demand(plan);
+                // The candidates take further memory, which could fail a query that cannot spill.
+                let wanted = first
+                    .as_ref()
+                    .filter(|of| of.group.is_empty() && self.env.limits.spill.is_some())
+                    .map(|of| of.rows);
+                let rows = self.first_or_all(input, first, only)?;
                 let rows = self.ensure_consolidated(rows)?;
+                let rows = match wanted {
+                    Some(wanted) => self.candidates(&rows, order_key, wanted)?.unwrap_or(rows),
+                    None => rows,
+                };
                 let (types, limit) = (input.types(), limit.as_ref());
                 self.top(&rows, &types, group_key, order_key, limit, *offset)
             }

@@ -23,6 +23,8 @@ pub enum Arithmetic {
 /// A cast of an integer that cannot fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Widening {
+    /// From `smallint`. It has no kernel, because no vector holds that type.
+    Int32,
     Int64,
     Float64,
     Numeric,
@@ -190,6 +192,7 @@ const POWERS_OF_TEN: [i64; 19] = {
 impl Widening {
     pub fn of(func: Func) -> Option<Widening> {
         Some(match func.name() {
+            "cast_int2_to_int4" => Self::Int32,
             "cast_int4_to_int8" => Self::Int64,
             "cast_int4_to_float8" | "cast_int8_to_float8" => Self::Float64,
             "cast_int4_to_numeric" | "cast_int8_to_numeric" => Self::Numeric,
@@ -201,7 +204,7 @@ impl Widening {
         let ty = match self {
             Self::Int64 => VectorType::Int64,
             Self::Numeric => VectorType::Numeric { scale: 0 },
-            Self::Float64 => return None,
+            Self::Int32 | Self::Float64 => return None,
         };
         Some(Box::new(Vector { ty, ..*integers }))
     }
@@ -210,11 +213,13 @@ impl Widening {
     #[inline(always)]
     pub fn apply(self, argument: &Datum<'_>, out: &mut Datum<'_>) -> Option<()> {
         let value = match argument {
+            Datum::Int16(value) => i64::from(*value),
             Datum::Int32(value) => i64::from(*value),
             Datum::Int64(value) => *value,
             other => return other.is_null().then(|| *out = Datum::Null),
         };
         match self {
+            Self::Int32 => *out = Datum::Int32(value.try_into().ok()?),
             Self::Int64 => *out = Datum::Int64(value),
             Self::Float64 => *out = Datum::Float64(value as f64),
             Self::Numeric => *out = Datum::Numeric(Numeric::from_small(value, 0)?),

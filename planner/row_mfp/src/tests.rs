@@ -203,6 +203,13 @@ fn casts_of_integers() {
             assert_agrees(vec![cast], None, &[&values[..], &[Datum::Null]].concat());
         }
     }
+    let cast = call(
+        "cast_int2_to_int4",
+        vec![ScalarExpr::Column(0)],
+        &SqlType::Int32,
+    );
+    let int2 = [i16::MIN, -1, 0, i16::MAX].map(Datum::Int16);
+    assert_agrees(vec![cast], None, &[&int2[..], &[Datum::Null]].concat());
 }
 
 /// The slots keep the literals, whatever earlier rows left in the others.

@@ -5,6 +5,7 @@
 //! usual for each row that is left. Only then can a row fail.
 
 use super::{Program, Step, StepOutcome};
+use crate::arithmetic::Widening;
 use crate::column::{Column, RowMask, rows_in};
 use plan::scalar::EvalCtx;
 use repr::{BLOCK_ROWS, Datum, RowArena};
@@ -20,12 +21,10 @@ impl Program {
             Step::Call(call) => QUICK_FUNCTIONS
                 .iter()
                 .any(|prefix| call.func.name().starts_with(prefix)),
+            // The steps after a cast of a `smallint` would have no vectors.
+            Step::Widen(op, _) => *op != Widening::Int32,
             Step::Map(_) | Step::Case(..) | Step::Any(_) | Step::Filter(_) => false,
-            Step::Arithmetic(..)
-            | Step::Widen(..)
-            | Step::Test(_)
-            | Step::Choose { .. }
-            | Step::Compare(_) => true,
+            Step::Arithmetic(..) | Step::Test(_) | Step::Choose { .. } | Step::Compare(_) => true,
         };
         self.steps.iter().all(is_quick)
             && !self.steps.iter().all(|step| matches!(step, Step::Call(_)))

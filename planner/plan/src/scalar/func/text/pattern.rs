@@ -57,13 +57,16 @@ fn like_segments(text: &str, pattern: &str) -> bool {
     let Some(mut text) = text.strip_suffix(suffix) else {
         return false;
     };
-    for segment in middle.split('%').filter(|s| !s.is_empty()) {
+    let mut segments = middle.split('%').filter(|s| !s.is_empty());
+    let last = segments.next_back();
+    for segment in segments {
         match text.find(segment) {
             Some(at) => text = &text[at + segment.len()..],
             None => return false,
         }
     }
-    true
+    // Unlike `find`, this uses vector instructions, and needs no preparation for each row.
+    last.is_none_or(|segment| text.contains(segment))
 }
 
 /// Any pattern. After a mismatch only the last `%` needs to take more: what earlier ones took can
