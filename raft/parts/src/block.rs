@@ -15,6 +15,7 @@ use std::ops::Range;
 use std::sync::OnceLock;
 
 use fault_injection::Bug;
+use prefetch_index::prefetch_index;
 use repr::{Diff, RowRef, Timestamp};
 use repr::{byte_prefix, compare_bytes};
 
@@ -24,6 +25,10 @@ use directory::KeyDirectory;
 
 /// LZ4 cannot compress by more.
 const RATIO_MAX: usize = 256;
+
+const CACHE_LINE_BYTES: usize = 64;
+/// Most scans do not read the last columns of a wide row.
+const PREFETCHED_BYTES_MAX: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry<'a> {
@@ -101,6 +106,16 @@ impl Block {
     #[inline]
     pub(crate) fn pair(&self, index: usize) -> (&[u8], &[u8]) {
         self.slots[index].pair(&self.bytes)
+    }
+
+    /// Has the processor load the start of an entry into its cache, without waiting for it.
+    #[inline]
+    pub(crate) fn prefetch(&self, index: usize) {
+        let Slot { key, end, .. } = self.slots[index];
+        let bytes = key as usize..(end as usize).min(key as usize + PREFETCHED_BYTES_MAX);
+        for at in bytes.step_by(CACHE_LINE_BYTES) {
+            prefetch_index(&self.bytes, at);
+        }
     }
 
     pub(crate) fn entries(&self) -> impl DoubleEndedIterator<Item = Entry<'_>> {

@@ -17,6 +17,8 @@ use crate::{Block, Caching, KeyRange, Result, Run, Store};
 
 /// Skipping fewer entries costs less than opening the runs does, so the store is not told of them.
 const SKIPPED_ENTRIES_MIN: u64 = 64;
+/// An input prefetches the entry that is so many ahead. The processor does not foresee the reads of wide rows.
+const PREFETCH_DISTANCE: usize = 4;
 
 /// The keys and times that a [`Merge`] reads.
 #[derive(Clone, Debug)]
@@ -113,6 +115,13 @@ impl Input {
     fn advance(&mut self, store: &dyn Store, scan: &Scan) -> Result<bool> {
         loop {
             if let Some(head) = scan.take(&mut self.left) {
+                if self.left.len() >= PREFETCH_DISTANCE {
+                    self.block.prefetch(if scan.backwards {
+                        head - PREFETCH_DISTANCE
+                    } else {
+                        head + PREFETCH_DISTANCE
+                    });
+                }
                 (self.head, self.prefix) = (head, byte_prefix(self.block.pair(head).0));
                 return Ok(true);
             }
